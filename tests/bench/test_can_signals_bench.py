@@ -1,4 +1,4 @@
-"""What the row about CAN decoding measures is the shipped code, and a wrong value in it is counted."""
+"""The CAN decoding benchmark measures the shipped code and counts wrong values."""
 
 import pytest
 
@@ -11,11 +11,11 @@ PLAN = Plan(window_s=1.0, settle_s=0.0)
 
 
 @pytest.mark.long
-def test_both_parts_are_measured_and_right():
+def test_both_parts_are_measured_and_correct():
     figures = can_signals.decoding(PLAN)
     assert figures.wrong == 0
     assert len(figures.lines) == 2
-    assert all(found > 0 for found in figures.extra.values())
+    assert all(figure > 0 for figure in figures.extra.values())
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""The table of costs leaves no driver or service out, and has no figure of a gateway that does not work."""
+"""The cost table covers every driver and service, and reports no figure for a gateway that is not working."""
 
 import pytest
 
@@ -14,7 +14,7 @@ from gateway.runtime.service_list import service_kinds
 PLAN = Plan(window_s=1.0, settle_s=0.5)
 
 
-def test_all_parts_together_have_every_driver_and_service(tmp_path):
+def test_parts_cover_every_driver_and_service(tmp_path):
     site = load(costs.write_site(costs.ALL, tmp_path / "gw", broker_port=1), kinds())
     documents = site.section(DocumentsSpec)
     ends = (*site.links.values(), *documents.sources.values(), *documents.destinations.values())
@@ -22,20 +22,20 @@ def test_all_parts_together_have_every_driver_and_service(tmp_path):
     assert drivers - {end.driver for end in ends} == set()
     compiled = compile_site(site)
     missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]
-    assert missing == ["cache"]  # which is measured apart: a member of a cluster has none
+    assert missing == ["cache"]  # measured separately, because a cluster member has no cache
 
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_a_service_in_a_process_of_its_own_is_counted(tmp_path):
-    found = costs.costs(tmp_path / "costs", PLAN, ["Modbus", "console"]).extra
-    assert 0 < found["Modbus percent"] < 100
-    assert found["console mb"] > found["Modbus mb"] + 20
+def test_service_in_a_separate_process_is_counted(tmp_path):
+    figures = costs.costs(tmp_path / "costs", PLAN, ["Modbus", "console"]).extra
+    assert 0 < figures["Modbus percent"] < 100
+    assert figures["console mb"] > figures["Modbus mb"] + 20
 
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_a_gateway_without_its_broker_is_no_figure(tmp_path, monkeypatch):
+def test_gateway_without_its_broker_gives_no_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(costs, "BROKER_PORT", 0)
-    with pytest.raises(RigError, match="MQTT does not work"):
+    with pytest.raises(RigError, match="MQTT is not working"):
         costs.costs(tmp_path / "costs", PLAN, ["MQTT"])

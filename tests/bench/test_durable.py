@@ -1,4 +1,4 @@
-"""What the rows about durability measure is the shipped journal, and every value of it is checked."""
+"""The durability benchmarks measure the shipped journal and check every value."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.pipeline.journal.inspection import journal_directory, look
 
 
 @pytest.mark.long
-def test_replay_delivers_all_and_counts_what_is_wrong(
+def test_replay_delivers_everything_and_counts_wrong_values(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     done = journal.replay(tmp_path / "true", count=300)
@@ -25,14 +25,14 @@ def test_replay_delivers_all_and_counts_what_is_wrong(
     assert journal.replay(tmp_path / "false", count=300).wrong == 300
 
 
-def test_commits_are_measured_beside_the_bare_disk_and_sqlite(tmp_path: Path) -> None:
-    took = journal.commits(tmp_path, together=3, seconds=0.02)
-    assert len(took.bare) == len(took.ours) == len(took.sqlite) == len(took.stream_ours) >= 1
-    assert took.ratio > 0
-    assert "3 a commit, in a row" in journal.lines(took)[-1]
+def test_commits_are_compared_with_the_bare_disk_and_sqlite(tmp_path: Path) -> None:
+    timings = journal.commits(tmp_path, together=3, seconds=0.02)
+    assert len(timings.bare) == len(timings.ours) == len(timings.sqlite) == len(timings.stream_ours) >= 1
+    assert timings.ratio > 0
+    assert "3 a commit, in a row" in journal.lines(timings)[-1]
 
 
-def test_a_backlog_is_what_a_gateway_leaves_behind(tmp_path: Path) -> None:
+def test_generated_backlog_is_a_valid_journal(tmp_path: Path) -> None:
     spec = SiteSpec(
         devices=3, registers=journal.POINTS, scan="1s", topics=Topics.DEVICE,
         buffer="{max: 1GB, replay: {live_first: true}}", journal_max="2GB",
@@ -46,7 +46,7 @@ def test_a_backlog_is_what_a_gateway_leaves_behind(tmp_path: Path) -> None:
     assert all(journal.is_true(record.batch.values) for record in records)
 
 
-def test_the_report_shows_rows_that_say_it_in_words() -> None:
+def test_report_includes_the_text_lines_of_a_row() -> None:
     row = Figures(row="journal", extra={"ratio 20": 1.2}, lines=["one", "two"])
     goals = judge({"journal": row})
     assert [goal.is_met for goal in goals if goal.name.startswith("journal")] == [True]

@@ -1,4 +1,4 @@
-"""What is measured is right: a resource with faults would take another way."""
+"""The benchmarked resources are valid. An invalid one would take a different code path."""
 
 from __future__ import annotations
 
@@ -12,4 +12,4 @@ from drivers.fhir.validation.validator import Validator
 def test_the_measured_resources_are_valid(name: str) -> None:
     examination = Validator().examine(CASES[name][0])
     assert examination.faults == []
-    assert {one for one, _why in examination.unchecked} <= {"codes of http://loinc.org"}
+    assert {subject for subject, _reason in examination.unchecked} <= {"codes of http://loinc.org"}

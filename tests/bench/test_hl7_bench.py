@@ -1,4 +1,4 @@
-"""What the row about reading HL7 measures is the shipped reader, and a wrong value in it is counted."""
+"""The HL7 benchmark measures the shipped parser and counts wrong values."""
 
 import pytest
 
@@ -9,10 +9,10 @@ pytest.importorskip("hl7")
 PLAN = Plan(window_s=1.0, settle_s=0.0)
 
 
-def test_both_readers_find_the_same():
+def test_both_parsers_agree():
     figures = hl7.reading(PLAN)
     assert figures.wrong == 0
-    assert all(found > 0 for found in figures.extra.values())
+    assert all(figure > 0 for figure in figures.extra.values())
 
 
 def test_a_wrong_value_is_counted(monkeypatch):

@@ -1,4 +1,4 @@
-"""What the rows about Modbus measure is the shipped code, and a wrong value in them is counted."""
+"""The Modbus benchmarks measure the shipped code and count wrong values."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 @pytest.mark.parametrize("scale", [None, Scale.from_factor(0.1)])
-def test_decoding_reports_the_first_answer_only_and_is_right(scale: Scale | None) -> None:
+def test_decoding_is_correct_and_reports_only_the_first_response(scale: Scale | None) -> None:
     us, wrong = modbus._decode(30, scale=scale, deadband=50.0, moves=scale is not None)
     assert us > 0
     assert wrong == 0
-    assert modbus._decode(30, scale=scale, deadband=0.0, moves=True)[1] > 0  # every one was reported
+    assert modbus._decode(30, scale=scale, deadband=0.0, moves=True)[1] > 0  # every response was reported
 
 
 def test_wrong_and_missing_blocks_of_a_client_are_counted() -> None:
@@ -34,7 +34,7 @@ def test_wrong_and_missing_blocks_of_a_client_are_counted() -> None:
     blocks[6] = [*blocks[6][:4], 1]
     assert modbus_client.wrong_blocks(blocks, 5, unit=3) == 1
     assert modbus_client.wrong_blocks([], 5, unit=3) > 0
-    assert modbus_client.wrong_blocks([()], 5, unit=3) > 0  # a quality that was not good
+    assert modbus_client.wrong_blocks([()], 5, unit=3) > 0  # a read with a quality other than good
 
 
 class _Transport:
@@ -45,22 +45,22 @@ class _Transport:
         self.requests.append(data)
 
 
-def test_a_master_checks_every_answer() -> None:
-    def answer(words: list[int]) -> bytes:
-        body = b"".join(word.to_bytes(2) for word in words)
+def test_master_checks_every_response() -> None:
+    def response(registers: list[int]) -> bytes:
+        body = b"".join(register.to_bytes(2) for register in registers)
         return b"\x00\x07\x00\x00\x00\x0b\x01\x03\x08" + body
 
     counts, transport = Counts(), _Transport()
     master = Master(counts, 4)
     master.connection_made(transport)
     right: Any = [registers_of(read, unit=1, count=4, mode=Mode.ALL) for read in (1, 2)]
-    for words in right:
-        data = answer(words)
+    for registers in right:
+        data = response(registers)
         master.data_received(data[:9])
         master.data_received(data[9:])
     assert (counts.answers, counts.wrong, counts.moves) == (2, 0, 2)
     assert len(transport.requests) == 3
-    master.data_received(answer([*right[0][:3], 0]))
+    master.data_received(response([*right[0][:3], 0]))
     master.data_received(b"\x00\x07\x00\x00\x00\x03\x01\x83\x0b")
     assert (counts.answers, counts.wrong) == (4, 2)
 
@@ -75,7 +75,7 @@ def test_bytes_that_a_framer_loses_are_counted() -> None:
     assert figures.wrong == 1
 
 
-def test_the_site_that_serves_shows_all_its_registers(tmp_path: Path) -> None:
+def test_server_site_exposes_all_its_registers(tmp_path: Path) -> None:
     spec = SiteSpec(devices=1, registers=120, scan="1h", topics=Topics.DEVICE, serve_port=1502)
     site = load(write_site(tmp_path, spec, modbus_ports=[1], mqtt_port=1), kinds())
     (server,) = compile_site(site).servers.values()

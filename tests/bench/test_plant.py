@@ -1,4 +1,6 @@
-"""Both plants, C and Python, show what the formula says, take writes, refuse the rest, and keep true logs."""
+"""The C and Python plants follow the value formula, accept writes, reject other requests and
+log accurately.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,9 @@ def running(
 
 
 def ask(link: socket.socket, *pdus: bytes, unit: int = 3) -> list[bytes]:
-    """Send requests in one segment (MBAP, Modbus Messaging on TCP/IP §3.1.3); their reply PDUs in order."""
+    """Send requests in one segment (MBAP, Modbus Messaging on TCP/IP §3.1.3) and return the reply PDUs in
+    order.
+    """
     link.sendall(b"".join(struct.pack(">HHHB", n, 0, len(pdu) + 1, unit) + pdu for n, pdu in enumerate(pdus)))
     stream, replies = link.makefile("rb"), []
     for number in range(len(pdus)):
@@ -57,7 +61,7 @@ def values(reply: bytes) -> list[int]:
 
 
 @pytest.mark.long
-def test_each_read_shows_what_the_formula_says(running: tuple[Plant, Mode]) -> None:
+def test_each_read_follows_the_formula(running: tuple[Plant, Mode]) -> None:
     load, mode = running
     with socket.create_connection(("127.0.0.1", load.ports[1]), timeout=patience(5)) as link:
         replies = ask(link, *[read(0, 100)] * 30, read(0, 100, function=4), read(7, 2))
@@ -70,7 +74,7 @@ def test_each_read_shows_what_the_formula_says(running: tuple[Plant, Mode]) -> N
     assert 0 < time.monotonic_ns() - log[0][3] < 10**10
 
 
-def test_writes_are_kept_and_logged(running: tuple[Plant, Mode]) -> None:
+def test_writes_are_stored_and_logged(running: tuple[Plant, Mode]) -> None:
     load, _ = running
     with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=patience(5)) as link:
         single = struct.pack(">BHH", 6, WRITABLE_AT, 4711)
@@ -84,7 +88,7 @@ def test_writes_are_kept_and_logged(running: tuple[Plant, Mode]) -> None:
     ]  # fmt: skip
 
 
-def test_what_is_not_there_is_refused(running: tuple[Plant, Mode]) -> None:
+def test_invalid_requests_get_exception_responses(running: tuple[Plant, Mode]) -> None:
     load, _ = running
     with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=patience(5)) as link:
         assert ask(link, read(99, 2), struct.pack(">BHH", 6, 0, 1), b"\x01\0\0\0\1", read(0, 0)) == [
@@ -93,7 +97,7 @@ def test_what_is_not_there_is_refused(running: tuple[Plant, Mode]) -> None:
         assert ask(link, read(0, 1), unit=6) == [b"\x83\x0b"]
 
 
-def test_a_request_byte_by_byte(running: tuple[Plant, Mode]) -> None:
+def test_request_arriving_byte_by_byte_is_handled(running: tuple[Plant, Mode]) -> None:
     load, mode = running
     with socket.create_connection(("127.0.0.1", load.ports[0]), timeout=patience(5)) as link:
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -1,4 +1,4 @@
-"""Periods of scans out of what the plant wrote down: of each device, and only within a span."""
+"""Scan periods are computed from the plant's read log, per device and only within the given spans."""
 
 import struct
 from pathlib import Path
@@ -13,7 +13,7 @@ def test_one_late_scan_in_ten_shows_in_p95_and_not_in_p50(tmp_path: Path):
     for number in range(101):
         at_ms += 150 if number % 10 == 5 else 100
         reads += [(at_ms, 1), (at_ms + 40, 2)]
-    reads += [(20_000, 1), (90_000, 1)]  # in no span
+    reads += [(20_000, 1), (90_000, 1)]  # outside all spans
     log.write_bytes(
         b"".join(struct.pack("<HHIQ", unit, 0, 0, ms * 1_000_000) for ms, unit in reads) + b"half"
     )

@@ -1,4 +1,4 @@
-"""The real gateway on a serial line that takes its time, with ten meters of which one is dead."""
+"""The real gateway on a serial line with realistic timing and ten meters, one of which is dead."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.patience import patience
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_the_living_keep_their_pace_and_a_write_goes_first(tmp_path: Path) -> None:
+def test_live_meters_keep_their_period_and_writes_have_priority(tmp_path: Path) -> None:
     figures = serial_line(tmp_path, Plan(window_s=3, settle_s=0))
-    assert figures.wrong == 0, "a frame was damaged, or sent into another one"
+    assert figures.wrong == 0, "a frame was corrupted or collided with another"
     assert figures.extra["requests between"] < patience(1), "a command is on disk before it is sent"
     assert figures.extra["period x"] < patience(1.3)

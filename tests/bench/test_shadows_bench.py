@@ -1,4 +1,4 @@
-"""The measurement of shadows: nothing is wrong, and it is far below what keeps every change."""
+"""The shadow benchmark has no wrong values, and costs far less than a CRDT that stores every change."""
 
 from __future__ import annotations
 

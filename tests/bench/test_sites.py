@@ -1,4 +1,4 @@
-"""The YAML of the rows is accepted as it stands."""
+"""The benchmark configurations are valid."""
 
 from __future__ import annotations
 

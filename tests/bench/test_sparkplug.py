@@ -1,4 +1,4 @@
-"""What is compared says the same."""
+"""The two encoders that the benchmark compares produce the same content."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from bench.sparkplug import METRICS, Objects, message_class, node_with, said
 from gateway.core.point import ValueType
 
 
-def test_protobufs_own_objects_and_the_gateway_say_the_same_and_a_difference_is_seen() -> None:
+def test_protobuf_and_gateway_payloads_agree_and_a_difference_is_detected() -> None:
     node, batch, birth = node_with((ValueType.FLOAT, ValueType.INT, ValueType.BOOL), whole=1234)
     objects = Objects(message_class(), birth)
     payload = said(node, batch)

@@ -1,4 +1,4 @@
-"""What the row about translation measures is the shipped code, and a wrong value in it is counted."""
+"""The translation benchmark measures the shipped code and counts wrong values."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from bench.rows import Plan
 
 
 @pytest.mark.long
-def test_every_part_is_measured_and_right(tmp_path: Path) -> None:
+def test_every_part_is_measured_and_correct(tmp_path: Path) -> None:
     figures = translation.translation(tmp_path, Plan(window_s=1.0, settle_s=0.0))
     assert figures.wrong == 0
     assert len(figures.lines) == 4
-    assert all(found > 0 for found in figures.extra.values())
+    assert all(figure > 0 for figure in figures.extra.values())
 
 
 def test_a_wrong_value_is_counted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""What the row about tags over time measures is the shipped code, and a wrong value in it is counted."""
+"""The time window benchmark measures the shipped code and counts wrong values."""
 
 import pytest
 
@@ -9,7 +9,7 @@ PLAN = Plan(window_s=0.4, settle_s=0.0)
 
 
 @pytest.mark.long
-def test_both_ways_are_measured_and_give_the_same():
+def test_both_implementations_are_measured_and_agree():
     figures = windows.windows(PLAN)
     assert figures.wrong == 0
     assert figures.extra["objects x"] > 0
@@ -18,6 +18,6 @@ def test_both_ways_are_measured_and_give_the_same():
 
 @pytest.mark.long
 def test_a_wrong_value_is_counted(monkeypatch):
-    monkeypatch.setattr(windows, "SPANS_S", (600, 900))  # the objects end after ten minutes, too
+    monkeypatch.setattr(windows, "SPANS_S", (600, 900))  # the object-based windows also end after ten minutes
     monkeypatch.setattr(windows, "FUNCTIONS", ("max", "min", "mean", "count", "total"))
     assert windows.windows(PLAN).wrong > 0

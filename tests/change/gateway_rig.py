@@ -31,13 +31,15 @@ class Gateway(StandIn):
         await self.transaction.begin({"gateway.yaml": NEW}, by=by, why="a try", **options)
 
     async def restart_on_trial(self) -> tuple[Gateway, TrialState]:
-        """Return the next process, before its start has succeeded."""
+        """Wait for the restart, and return the next process and the pending change before startup has
+        succeeded.
+        """
         await asyncio.sleep(3)
         assert self.restarts == 1
-        trial = prepare_start(self.state).trial
-        assert trial is not None
+        pending = prepare_start(self.state).trial
+        assert pending is not None
         assert self.main.read_bytes() == NEW
-        return Gateway(self.home.parent), trial
+        return Gateway(self.home.parent), pending
 
     def outcome(self) -> str:
         """Return "open", "kept", or the reason for the rollback."""

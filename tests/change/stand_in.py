@@ -21,7 +21,7 @@ from tests.api.v1_rig import ports_with
 
 
 class StandIn:
-    """Has the link `plc` with the device `oven`, and a console."""
+    """A fake gateway with the link `plc`, the device `oven` and a console."""
 
     def __init__(self, home: Path, state: Path, clock: Clock, filesystem: FileSystem | None = None) -> None:
         self.home, self.state, self.clock = home, state, clock

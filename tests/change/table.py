@@ -1,4 +1,4 @@
-"""A site with one component of each kind, and changes to it: one that breaks each kind, and harmless ones."""
+"""A site with one component of each kind, and a table of breaking and harmless changes to it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ Config = dict[str, Any]
 
 
 class Change(NamedTuple):
-    """`fault` is a part of the reason for the rollback; it is empty for a change that must be kept."""
+    """A configuration change.
+
+    `fault` is part of the expected rollback reason, or empty if the change is harmless.
+    """
 
     name: str
     fault: str
@@ -59,10 +62,10 @@ def taken(site: Site) -> str:
 
 def same(path: str, **changes: Any) -> Callable[[Site], Any]:
     def find(site: Site) -> Any:
-        found = site.config
+        section = site.config
         for key in path.split("."):
-            found = found[key]
-        return {**found, **{key: value(site) for key, value in changes.items()}}
+            section = section[key]
+        return {**section, **{key: value(site) for key, value in changes.items()}}
 
     return find
 
@@ -85,10 +88,10 @@ CHANGES = (
         "uplink", "uplink broker is not connected", {"uplinks.broker.url": lambda _: f"mqtt://{unused()}"}
     ),
     Change("server", "server scada is down", {"links.scada.listen": taken}),
-    Change("allow of a server", "server scada shuts out 127.0.0.1", {"links.scada.allow": ["127.0.0.9"]}),
-    Change("port of a server", "server scada shuts out 127.0.0.1", {"links.scada.listen": unused}),
+    Change("allow of a server", "server scada locks out 127.0.0.1", {"links.scada.allow": ["127.0.0.9"]}),
+    Change("port of a server", "server scada locks out 127.0.0.1", {"links.scada.listen": unused}),
     Change("source", "source ward is down", {f"{WARD}.listen": lambda site: site.mail}),
-    Change("allow of a source", "source ward shuts out 127.0.0.1", {f"{WARD}.allow": ["127.0.0.9"]}),
+    Change("allow of a source", "source ward locks out 127.0.0.1", {f"{WARD}.allow": ["127.0.0.9"]}),
     Change("idle destination", "destination lab cannot be reached", {f"{LAB}.host": unused}),
     Change(
         "renamed destination",
@@ -114,7 +117,7 @@ CHANGES = (
     Change("allow that admits the idle client", "", {f"{WARD}.allow": ["127.0.0.0/8"]}),
     Change("timeout of a destination", "", {f"{LAB}.timeout": "7s"}),
     Change(
-        "new recipient that is not there", "", {"notify.to.spare.webhook": lambda _: f"http://{unused()}/"}
+        "new recipient that is unreachable", "", {"notify.to.spare.webhook": lambda _: f"http://{unused()}/"}
     ),
     Change(
         "removals",
@@ -151,7 +154,7 @@ class _WebServer(http.server.SimpleHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: Any) -> None:
-        """Stay quiet."""
+        """Suppress request logging."""
 
 
 class _Server(socketserver.ThreadingTCPServer):
@@ -159,11 +162,11 @@ class _Server(socketserver.ThreadingTCPServer):
 
     def handle_error(self, *_: Any) -> None:
         if not isinstance(sys.exception(), ConnectionError):
-            raise  # noqa: PLE0704 - it is called while the exception is handled
+            raise  # noqa: PLE0704 - called while the exception is being handled
 
 
 class Site(contextlib.ExitStack):
-    """The peers of `config`. A gateway that has joined a fleet needs `url`, which serves `repository`."""
+    """The peers that `config` refers to. A gateway in a fleet also needs `url`, which serves `repository`."""
 
     def __init__(self, folder: Path, plant: Plant) -> None:
         super().__init__()
@@ -199,7 +202,7 @@ class Site(contextlib.ExitStack):
         config["fleet"] = {"ask": "1h"}
 
     def start_console(self, gateway: Gateway) -> None:
-        """Run a console beside the gateway."""
+        """Start a console for the gateway."""
         command = [sys.executable, "-m", "gateway.cli.main", "console", "--state", str(gateway.state)]
         log = self.enter_context((self._folder / "console.log").open("wb"))
         console = self.enter_context(subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=log))
@@ -207,7 +210,9 @@ class Site(contextlib.ExitStack):
         until(lambda: _states(gateway).get("server/console") == "ok", "the console runs")
 
     def use(self, gateway: Gateway) -> None:
-        """Wait until everything works. Then each client sends one request, and is idle from then on."""
+        """Wait until everything works, then send one request from each client, which stays
+        idle afterwards.
+        """
         expected = {"link/press", "link/meter", "server/scada", "source/ward", "uplink/broker"}
         until(
             lambda: {_states(gateway).get(key) for key in expected} == {"ok"}, lambda: str(_states(gateway))

@@ -1,4 +1,4 @@
-"""The journal keeps its directory while something waits in it."""
+"""The journal directory cannot be changed while the journal has a backlog."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ from tests.virtual_time import run
         (UplinkSnapshot(), ComponentSnapshot(state="down"), "the documents for destination lab"),
     ],
 )
-def test_what_waits_is_named(uplink: UplinkSnapshot, destination: ComponentSnapshot, named: str) -> None:
+def test_reason_names_the_backlog(uplink: UplinkSnapshot, destination: ComponentSnapshot, named: str) -> None:
     components = {"destination/lab": destination}
     now = GatewaySnapshot(
         pid=1, started="", configuration="", uplinks={"cloud": uplink}, components=components
     )
-    why = JournalBacklog(now).why
-    assert named in why if named else not why
+    reason = JournalBacklog(now).why
+    assert named in reason if named else not reason
 
 
 class Disconnected(Gateway):
@@ -44,7 +44,7 @@ class Disconnected(Gateway):
         return msgspec.structs.replace(await super()._snapshot(probing), uplinks=uplinks)
 
 
-def test_the_transaction_refuses_to_move_a_journal_with_a_backlog(tmp_path: Path) -> None:
+def test_moving_a_journal_with_a_backlog_is_rejected(tmp_path: Path) -> None:
     async def main() -> None:
         gateway = Disconnected(tmp_path)
         gateway.pending = ("journal",)
@@ -80,7 +80,7 @@ def test_a_document_in_flight_is_awaited(tmp_path: Path, busy_snapshots: int, ou
     run(main())
 
 
-def test_the_restart_of_a_rollback_lets_documents_in_flight_arrive(tmp_path: Path) -> None:
+def test_rollback_restart_waits_for_documents_in_flight(tmp_path: Path) -> None:
     class Sending(Gateway):
         in_flight = 1
 
@@ -92,10 +92,10 @@ def test_the_restart_of_a_rollback_lets_documents_in_flight_arrive(tmp_path: Pat
         first = Gateway(tmp_path)
         first.pending = ("journal",)
         await first.begin(restart_for=["journal"])
-        _, trial = await first.restart_on_trial()
+        _, pending = await first.restart_on_trial()
         gateway = Sending(tmp_path)
         gateway.pending = ("journal",)
-        gateway.transaction.resume(trial)
+        gateway.transaction.resume(pending)
         await gateway.transaction.roll_back("anna")
         await asyncio.sleep(2)
         before, gateway.in_flight = gateway.restarts, 0

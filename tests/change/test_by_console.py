@@ -1,4 +1,4 @@
-"""Changes arrive through the console of a real gateway, which keeps them, rolls them back, or restarts."""
+"""Changes made through the console of a real gateway, which commits them, rolls them back, or restarts."""
 
 from __future__ import annotations
 
@@ -41,20 +41,23 @@ def apply(api: ApiClient, configuration: dict[str, Any], **options: Any) -> Any:
 
 
 def outcome(api: ApiClient) -> str:
-    """Wait for the end of the trial. Return the reason for the rollback; empty if the change is kept."""
+    """Wait until the change is no longer pending.
+
+    Return the rollback reason, or an empty string if committed.
+    """
 
     def is_over() -> bool:
         try:
             return api("GET", "config/change").json is None
-        except OSError:  # the console is moving
+        except OSError:  # the console is changing its address
             return False
 
-    until(is_over, "the end of the trial", within_s=60)
+    until(is_over, "the change to be committed or rolled back", within_s=60)
     return str((api("GET", "config").json["reverted"] or {}).get("why", ""))
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
-def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
+def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     change: Change,
     plant: Plant,  # noqa: F811
     make_gateway: Any,  # noqa: F811
@@ -74,10 +77,10 @@ def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
 
         apply(api, change.applied(site), confirm_s=round(6 * slowness() if change.fault else patience(30)))
         if "console.listen" not in change.edits:
-            assert api("POST", "config/confirm", {}).code == 202  # at once, before any link has failed
+            assert api("POST", "config/confirm", {}).code == 202  # immediately, before any link has failed
 
-        why = outcome(api)
-        assert change.fault in why if change.fault else not why
+        reason = outcome(api)
+        assert change.fault in reason if change.fault else not reason
         assert (gateway.status()["config_version"] == before) == bool(change.fault)
 
 
@@ -119,14 +122,14 @@ def running(plant: Plant, make_gateway: Any, tmp_path: Path) -> Iterator[Running
         systemd.shutdown()
 
 
-def test_a_key_for_the_start_is_tried_by_an_announced_restart(running: Running) -> None:
+def test_startup_only_key_is_applied_by_an_announced_restart(running: Running) -> None:
     gateway, api = running.gateway, running.console.client("erik")
     changed, started = {**running.config, "journal": {"history": {}}}, gateway.status()["started"]
     effect = api("POST", "config/diff", {"files": {"gateway.yaml": json.dumps(changed)}}).json["effect"]
     assert effect["at_next_start"] == ["journal"]
     assert apply(api, changed, why="trends")["restart_for"] == ["journal"]
     assert api("POST", "restart", {}).code == 409
-    until(lambda: "it has closed" in running.console.log, "the restart")
+    until(lambda: "the gateway closed the connection" in running.console.log, "the restart")
     assert api("POST", "config/confirm", {}).code == 202  # the console waits for the gateway
     assert not outcome(api)
     assert gateway.status()["started"] != started
@@ -149,7 +152,7 @@ def test_a_key_for_the_start_is_tried_by_an_announced_restart(running: Running) 
 
 
 @pytest.mark.parametrize("section", ["journal", "http"])
-def test_a_failed_start_falls_back_and_raises_an_alarm(running: Running, section: str) -> None:
+def test_failed_start_rolls_back_and_raises_an_alarm(running: Running, section: str) -> None:
     gateway, api = running.gateway, running.console.client("erik")
     file = gateway.config_dir / "gateway.yaml"
     before = file.read_text()
@@ -171,7 +174,7 @@ def test_a_failed_start_falls_back_and_raises_an_alarm(running: Running, section
     assert not gateway.get("/healthz").json.get("warnings")
 
 
-def test_a_deliberate_loss_can_be_kept_and_is_audited(running: Running) -> None:
+def test_deliberate_loss_can_be_confirmed_and_is_audited(running: Running) -> None:
     api = running.console.client("erik")
     apply(api, {**running.config, "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{free_port()}"}}})
     until(lambda: "link plc" in api("GET", "config/change").json["down"], "the lost link")

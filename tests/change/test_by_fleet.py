@@ -1,4 +1,4 @@
-"""Each change of the table arrives as a signed update, and the installer keeps it or rolls it back."""
+"""Each change in the table arrives as a signed update, and the installer commits it or rolls it back."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.long, pytest.mark.interop]
 
 
 def hurry(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the time of the first trial pass quickly while it finds the expected fault."""
+    """Speed up the clock of the first probation while it reports the expected error."""
 
     class HurriedTrial(Trial):
         skipped_s = 0
@@ -39,7 +39,7 @@ def hurry(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
-def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
+def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     change: Change,
     plant: Plant,  # noqa: F811
     make_gateway: Any,  # noqa: F811
@@ -64,5 +64,5 @@ def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
         update = fleet.update(number)
         assert update.phase == ("failed" if change.fault else "kept"), update.reason
         assert change.fault in update.reason
-        assert "after going back" not in update.reason
+        assert "after the rollback" not in update.reason
         assert (gateway.status()["config_version"] == before) == bool(change.fault)

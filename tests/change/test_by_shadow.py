@@ -1,4 +1,6 @@
-"""A cloud proposes a configuration, and `gateway shadow confirm configuration` tries it without a console."""
+"""A cloud proposes a configuration, and `gateway shadow confirm configuration` applies it
+without a console.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.long, pytest.mark.interop]
 
 
-def test_the_command_keeps_or_rolls_back(plant: Plant, make_gateway: Any, tmp_path: Path) -> None:  # noqa: F811
+def test_command_commits_or_rolls_back(plant: Plant, make_gateway: Any, tmp_path: Path) -> None:  # noqa: F811
     require("paho")
     with mosquitto(tmp_path) as broker:
         config = site({"press": plant}, broker.port, scan={"fast": "200ms"})
@@ -41,14 +43,17 @@ def test_the_command_keeps_or_rolls_back(plant: Plant, make_gateway: Any, tmp_pa
             return text
 
         def confirm(*options: str) -> Any:
-            places = "--state", str(gateway.state), "--config", str(gateway.config_dir)
-            return command("shadow", "confirm", "configuration", *places, *options)
+            path_options = "--state", str(gateway.state), "--config", str(gateway.config_dir)
+            return command("shadow", "confirm", "configuration", *path_options, *options)
 
         text = propose(journal={**config["journal"], "history": {}})
         done = confirm()
         assert done.returncode == 0, done.stderr
-        assert done.stdout.splitlines()[1] == "the gateway restarts to try the changes to journal"
-        assert (done.stdout.splitlines()[-1], file.read_text()) == ("the new configuration is kept", text)
+        assert done.stdout.splitlines()[1] == "the gateway is restarting to apply the changes to journal"
+        assert (done.stdout.splitlines()[-1], file.read_text()) == (
+            "the new configuration is confirmed",
+            text,
+        )
         config = json.loads(text)
 
         dead = {"press": {**config["links"]["press"], "host": f"127.0.0.1:{free_port()}"}}
@@ -57,13 +62,14 @@ def test_the_command_keeps_or_rolls_back(plant: Plant, make_gateway: Any, tmp_pa
         assert (done.returncode, file.read_text()) == (1, text)
         assert "rolled back to the previous configuration: " in done.stderr
         assert "link press is down" in done.stderr
-        assert staged_files(gateway.state)  # the trial outlasted a look of the shadow
+        # still staged, although the shadow was refreshed while the change was pending
+        assert staged_files(gateway.state)
         assert (confirm("--keep-anyway").returncode, file.read_text()) == (0, proposed)
         assert gateway.audit("access-terminal")[-1]["whom"] == "keep anyway: gateway.yaml"
 
         propose(journal={"directory": f"{file}/journal"})
         gateway.stop()
-        assert "no gateway runs" in confirm().stdout
+        assert "the gateway is not running" in confirm().stdout
         gateway.start()
         assert file.read_text() == proposed
         assert "could not start with it" in str(gateway.get("/healthz").json["warnings"])

@@ -1,4 +1,4 @@
-"""How a trial adds up healthy and unhealthy time."""
+"""How healthy and unhealthy time accumulate during probation."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def watched(changes: dict[range, dict[str, object]]) -> tuple[int, Verdict]:
         fields = next((fields for span, fields in changes.items() if second in span), {})
         if (verdict := trial.see(second, look(second, **fields))).outcome is not Outcome.WAITING:
             return second, verdict
-    raise AssertionError("it does not end")
+    raise AssertionError("no verdict was reached")
 
 
 ALWAYS, LATER = range(2000), range(100, 2000)
@@ -36,11 +36,11 @@ STUCK = {"uplinks": {"broker": UplinkSnapshot(acknowledged=100)}}
         ({range(100, 150): LOST}, 653, ""),  # a lapse does not count as healthy time
         ({range(100, 140): LOST, range(300, 340): LOST}, 319, "1 tags are good"),
         ({LATER: {"good": frozenset("ac")}}, 602, ""),  # as many as before
-        ({LATER: STUCK}, 189, "uplink broker delivers no values"),
+        ({LATER: STUCK}, 189, "uplink broker is not delivering values"),
         (
             {range(590, 2000): {"uplinks": {"broker": UplinkSnapshot(acknowledged=590)}}},
             679,
-            "uplink broker delivers",
+            "uplink broker is not delivering",
         ),
         ({LATER: STUCK | {"has_changes": False}}, 602, ""),  # nothing to deliver
         (
@@ -53,7 +53,7 @@ STUCK = {"uplinks": {"broker": UplinkSnapshot(acknowledged=100)}}
         ({ALWAYS: {"cluster_trouble": "members are away"}}, 300, "members are away"),
     ],
 )
-def test_a_trial_adds_up_healthy_time(
+def test_probation_accumulates_healthy_time(
     changes: dict[range, dict[str, object]], end_s: int, fault: str
 ) -> None:
     second, verdict = watched(changes)

@@ -1,4 +1,4 @@
-"""A change is kept or rolled back, also across its restart and across a power cut."""
+"""A change is committed or rolled back, even across a restart or a power cut."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ def scenario(test: Callable[[Gateway], Coroutine[Any, Any, None]]) -> Callable[[
 @scenario
 async def test_an_unconfirmed_change_is_rolled_back(gateway: Gateway) -> None:
     await gateway.begin(confirm_s=20)
-    with pytest.raises(TransactionConflict, match="by erik is on trial"):
+    with pytest.raises(TransactionConflict, match="by erik is pending confirmation"):
         await gateway.begin("otto")
     await asyncio.sleep(19)
     assert gateway.outcome() == "open"
     await asyncio.sleep(2)
-    assert (gateway.outcome(), gateway.reloads) == ("nobody confirmed it", 2)
+    assert (gateway.outcome(), gateway.reloads) == ("it was not confirmed in time", 2)
     with pytest.raises(TransactionConflict, match="rolled back"):
         await gateway.transaction.confirm("erik")
 
 
 @scenario
-async def test_a_confirmed_change_is_kept_once_its_link_is_up_again(gateway: Gateway) -> None:
+async def test_confirmed_change_is_committed_once_its_link_is_up_again(gateway: Gateway) -> None:
     await gateway.begin()
     gateway.link = "starting"
     await gateway.transaction.confirm("erik")
@@ -88,7 +88,7 @@ def test_a_failure_can_be_accepted(tmp_path: Path, how: dict[str, Any]) -> None:
 
 
 @scenario
-async def test_a_console_that_cannot_listen_ends_the_trial_at_once(gateway: Gateway) -> None:
+async def test_console_that_cannot_listen_causes_an_immediate_rollback(gateway: Gateway) -> None:
     await gateway.begin()
     gateway.console = "down"
     await asyncio.sleep(1)
@@ -97,23 +97,23 @@ async def test_a_console_that_cannot_listen_ends_the_trial_at_once(gateway: Gate
 
 @scenario
 async def test_a_secret_needs_no_confirmation_but_must_break_nothing(gateway: Gateway) -> None:
-    place = gateway.state / "credentials" / "broker"
-    await gateway.transaction.begin({}, by="erik", why="", secrets={str(place): b"right"})
+    path = gateway.state / "credentials" / "broker"
+    await gateway.transaction.begin({}, by="erik", why="", secrets={str(path): b"right"})
     await asyncio.sleep(3)
     assert not gateway.transaction.is_open
-    await gateway.transaction.begin({}, by="erik", why="", secrets={str(place): b"wrong"}, confirm_s=10)
-    assert (place.read_bytes(), place.stat().st_mode & 0o777) == (b"wrong", 0o600)
+    await gateway.transaction.begin({}, by="erik", why="", secrets={str(path): b"wrong"}, confirm_s=10)
+    assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b"wrong", 0o600)
     gateway.link = "down"
     await asyncio.sleep(11)
-    assert place.read_bytes() == b"right"
+    assert path.read_bytes() == b"right"
 
 
 @scenario
-async def test_a_refused_reload_is_rolled_back_at_once(gateway: Gateway) -> None:
+async def test_rejected_reload_is_rolled_back_immediately(gateway: Gateway) -> None:
     gateway.errors = lambda: ["found x, expected y"] * (gateway.main.read_bytes() == NEW)
     with pytest.raises(ReloadRefused, match="found x, expected y"):
         await gateway.begin()
-    assert gateway.outcome() == "the gateway refused it"
+    assert gateway.outcome() == "the gateway rejected it"
 
 
 @scenario
@@ -129,7 +129,7 @@ async def test_a_client_that_disconnects_does_not_interrupt_the_apply(gateway: G
 
 @scenario
 async def test_only_an_announced_restart_takes_place(gateway: Gateway) -> None:
-    gateway.pending = ("http",)  # from a hand edit
+    gateway.pending = ("http",)  # from a manual edit
     await gateway.begin(is_confirmed=True)
     await asyncio.sleep(5)
     assert (gateway.outcome(), gateway.restarts) == ("kept", 0)
@@ -145,13 +145,13 @@ async def test_a_rollback_before_the_restart_cancels_it(gateway: Gateway) -> Non
 
 
 @scenario
-async def test_a_restart_by_hand_after_the_confirmation_is_the_trial_start(gateway: Gateway) -> None:
+async def test_manual_restart_after_confirmation_starts_with_the_pending_change(gateway: Gateway) -> None:
     gateway.pending = ("journal",)
     await gateway.begin(restart_for=["journal"])
     await gateway.transaction.confirm("erik")
-    trial = prepare_start(gateway.state).trial
-    assert trial is not None
-    assert trial.is_confirmed
+    pending = prepare_start(gateway.state).trial
+    assert pending is not None
+    assert pending.is_confirmed
 
 
 @pytest.mark.parametrize("confirm_after_s", [0, 2.5], ids=["before the restart", "while it stops"])
@@ -162,8 +162,8 @@ def test_a_confirmation_survives_the_restart(tmp_path: Path, confirm_after_s: fl
         await gateway.begin(restart_for=["journal"])
         await asyncio.sleep(confirm_after_s)
         await gateway.transaction.confirm("erik", is_forced=True)  # even this does not skip the restart
-        gateway, trial = await gateway.restart_on_trial()
-        gateway.transaction.resume(trial)
+        gateway, pending = await gateway.restart_on_trial()
+        gateway.transaction.resume(pending)
         await asyncio.sleep(3)
         assert (gateway.outcome(), gateway.restarts) == ("kept", 0)
 
@@ -171,27 +171,27 @@ def test_a_confirmation_survives_the_restart(tmp_path: Path, confirm_after_s: fl
 
 
 @scenario
-async def test_the_change_is_open_during_its_trial_start(gateway: Gateway) -> None:
+async def test_change_stays_open_during_startup(gateway: Gateway) -> None:
     gateway.pending = ("journal",)
     await gateway.begin(restart_for=["journal"])
-    gateway, trial = await gateway.restart_on_trial()
-    gateway.transaction.expect(trial)
-    with pytest.raises(TransactionConflict, match="is on trial"):
+    gateway, pending = await gateway.restart_on_trial()
+    gateway.transaction.expect(pending)
+    with pytest.raises(TransactionConflict, match="is pending confirmation"):
         await gateway.begin()
     with pytest.raises(TransactionConflict, match="restarting"):
         await gateway.transaction.roll_back("anna")
-    gateway.transaction.resume(trial)
+    gateway.transaction.resume(pending)
     await gateway.transaction.roll_back("anna")
     assert gateway.outcome() == "anna rolled it back"
 
 
 @scenario
-async def test_a_loss_after_the_restart_causes_a_second_one(gateway: Gateway) -> None:
+async def test_failure_after_the_restart_causes_a_second_restart(gateway: Gateway) -> None:
     gateway.pending = ("journal",)
     await gateway.begin(restart_for=["journal"], is_confirmed=True, confirm_s=5)
-    gateway, trial = await gateway.restart_on_trial()
+    gateway, pending = await gateway.restart_on_trial()
     gateway.link, gateway.pending = "down", ("journal",)
-    gateway.transaction.resume(trial)
+    gateway.transaction.resume(pending)
     await asyncio.sleep(7)
     assert (gateway.outcome(), gateway.restarts) == ("open", 1)
     assert prepare_start(gateway.state) == Startup()
@@ -199,17 +199,17 @@ async def test_a_loss_after_the_restart_causes_a_second_one(gateway: Gateway) ->
 
 
 @pytest.mark.parametrize("failure", ["the port is taken", ""], ids=["error", "crash"])
-def test_a_failed_start_falls_back_once(tmp_path: Path, failure: str) -> None:
+def test_failed_start_rolls_back_once(tmp_path: Path, failure: str) -> None:
     async def main() -> None:
         gateway = Gateway(tmp_path)
         gateway.pending = ("http",)
         await gateway.begin(restart_for=["http"], is_confirmed=True)
-        gateway, trial = await gateway.restart_on_trial()
+        gateway, pending = await gateway.restart_on_trial()
         if failure:
-            record_start_failure(gateway.state, trial, failure)
+            record_start_failure(gateway.state, pending, failure)
         startup = prepare_start(gateway.state)
         assert startup.trial is None
-        assert startup.fallback.endswith(failure or "it stopped during the start")
+        assert startup.fallback.endswith(failure or "it stopped during startup")
         assert gateway.outcome().startswith("the gateway could not start with it")
         gateway.main.write_bytes(b"broken")
         assert prepare_start(gateway.state) == Startup()
@@ -219,21 +219,21 @@ def test_a_failed_start_falls_back_once(tmp_path: Path, failure: str) -> None:
 
 
 @scenario
-async def test_a_stop_after_the_successful_start_is_no_failed_start(gateway: Gateway) -> None:
+async def test_stop_after_a_successful_start_is_not_a_failed_start(gateway: Gateway) -> None:
     gateway.pending = ("http",)
     await gateway.begin(restart_for=["http"])
-    gateway, trial = await gateway.restart_on_trial()
-    gateway.transaction.resume(trial)
+    gateway, pending = await gateway.restart_on_trial()
+    gateway.transaction.resume(pending)
     await asyncio.sleep(1)
     assert prepare_start(gateway.state) == Startup()
     assert Gateway(gateway.home.parent).outcome() == INTERRUPTED
 
 
-def test_a_hand_edit_ends_the_fallback_of_a_change_written_without_a_gateway(tmp_path: Path) -> None:
-    trial = TrialState(by="anna", why="", files=(), applied_ms=1, confirm_s=5)
+def test_manual_edit_cancels_the_rollback_of_an_offline_change(tmp_path: Path) -> None:
+    pending = TrialState(by="anna", why="", files=(), applied_ms=1, confirm_s=5)
     record = TrialRecord(RealFileSystem(), tmp_path / "state")
-    record.files.replace(tmp_path, {"gateway.yaml": NEW}, trial.about())
-    record.save_restart(trial)
+    record.files.replace(tmp_path, {"gateway.yaml": NEW}, pending.about())
+    record.save_restart(pending)
     (tmp_path / "gateway.yaml").write_bytes(b"broken")
     assert prepare_start(tmp_path / "state") == Startup()
     assert (record.files.pending(), (tmp_path / "gateway.yaml").read_bytes()) == (None, b"broken")
@@ -244,17 +244,17 @@ def test_a_hand_edit_ends_the_fallback_of_a_change_written_without_a_gateway(tmp
 def test_a_power_cut_at_any_step_leaves_all_old_or_all_new_files(tmp_path: Path, ending: str) -> None:
     names = ("gateway.yaml", "more.yaml")
     for step in range(1, 100):
-        home, state = tmp_path / f"config-{step}", tmp_path / f"state-{step}"
-        home.mkdir()
+        config_dir, state = tmp_path / f"config-{step}", tmp_path / f"state-{step}"
+        config_dir.mkdir()
         state.mkdir()
         for name in names:
-            (home / name).write_bytes(OLD)
+            (config_dir / name).write_bytes(OLD)
         filesystem = DyingFileSystem(step)
         record = TrialRecord(filesystem, state)
-        trial = TrialState(by="erik", why="", files=names, applied_ms=1, confirm_s=5, baseline=b"{}")
+        pending = TrialState(by="erik", why="", files=names, applied_ms=1, confirm_s=5, baseline=b"{}")
         with contextlib.suppress(PowerCut):
-            record.files.replace(home, dict.fromkeys(names, NEW), trial.about())
-            record.save_restart(trial)
+            record.files.replace(config_dir, dict.fromkeys(names, NEW), pending.about())
+            record.save_restart(pending)
             prepare_start(state, filesystem)
             if ending == "failed start":
                 prepare_start(state, filesystem)
@@ -262,7 +262,7 @@ def test_a_power_cut_at_any_step_leaves_all_old_or_all_new_files(tmp_path: Path,
                 record.clear_restart()
                 record.keep() if ending == "keep" else record.roll_back("a test")
         startup = prepare_start(state)
-        contents = {(home / name).read_bytes() for name in names}
+        contents = {(config_dir / name).read_bytes() for name in names}
         assert contents == {NEW} if startup.trial else len(contents) == 1
         if filesystem.left > 0:
             assert (startup, contents) == (Startup(), {NEW if ending == "keep" else OLD})

@@ -1,4 +1,4 @@
-"""Which differences between two snapshots roll a change back, and which do not."""
+"""Which differences between two snapshots cause a rollback, and which do not."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ def server(settings: str = "new", **entrance: Any) -> ComponentSnapshot:
     [
         ("door/open", "main/u main/i dead/x", ("device main",)),  # renamed, with a wrong address
         ("door/open", "meter/volts meter/amps dead/x", ("device meter",)),
-        ("door/open new/a new/b", "main/u main/i dead/x", ("device main",)),  # new tags hide no loss
-        ("door/open", "main/u", ("device main",)),  # nor do removed dead ones
+        ("door/open new/a new/b", "main/u main/i dead/x", ("device main",)),  # new tags do not hide a loss
+        ("door/open", "main/u", ("device main",)),  # neither does removing dead ones
         ("door/open main/u main/i", "dead/x", ()),
         ("door/open main/u main/i", "dead/x unwired/u unwired/i", ()),
         ("door/open meter/u meter/i", "dead/x unwired/u", ()),
@@ -73,7 +73,7 @@ def server(settings: str = "new", **entrance: Any) -> ComponentSnapshot:
         ("door/open", "still-dead/x", ()),
     ],
 )
-def test_bad_tags_in_place_of_good_ones_are_a_loss(good: str, bad: str, subjects: tuple[str, ...]) -> None:
+def test_good_tags_replaced_by_bad_ones_are_a_loss(good: str, bad: str, subjects: tuple[str, ...]) -> None:
     before = snapshot(good="door/open meter/u meter/i", bad="dead/x")
     assert judged(before, snapshot(good=good, bad=bad)).subjects == subjects
 
@@ -87,24 +87,28 @@ LAB, PAGER = "destination/lab", "recipient/pager"
     ("before", "after", "fault"),
     [
         ({LAB: REACHED}, {LAB: LOST}, "destination lab cannot be reached"),
-        ({LAB: REACHED}, {LAB: FAILED}, ""),  # it went down by itself
+        ({LAB: REACHED}, {LAB: FAILED}, ""),  # it went down with unchanged settings
         ({LAB: FAILED}, {LAB: LOST}, ""),
         ({LAB: FAILED}, {LAB: peer(Reach.FAILED, pending=1, reason="refused")}, ""),
         ({LAB: REACHED}, {"destination/lis": LOST}, "destination lis cannot be reached"),
         ({LAB: REACHED}, {LAB: REACHED, "destination/new": LOST}, ""),
-        ({LAB: part(driver="a")}, {LAB: part("down", "")}, ""),  # removed, and documents still wait
+        ({LAB: part(driver="a")}, {LAB: part("down", "")}, ""),  # removed, with documents still queued
         ({LAB: part(driver="a")}, {"destination/new": part("down", driver="b")}, ""),
-        ({LAB: part()}, {LAB: part(pending=1, reason="no ACK")}, "destination lab fails: no ACK"),
-        ({LAB: part()}, {LAB: part("degraded", "new", reason="3 set aside")}, "destination lab is degraded"),
+        ({LAB: part()}, {LAB: part(pending=1, reason="no ACK")}, "destination lab is failing: no ACK"),
+        (
+            {LAB: part()},
+            {LAB: part("degraded", "new", reason="3 dead-lettered")},
+            "destination lab is degraded",
+        ),
         ({LAB: part()}, {LAB: part("degraded")}, ""),
         ({LAB: part()}, {LAB: part("standby", "new")}, ""),
         ({PAGER: REACHED}, {PAGER: LOST}, "recipient pager cannot be reached"),
-        ({"link/plc": part()}, {"link/plc": part("degraded", "new")}, ""),  # by a new device
+        ({"link/plc": part()}, {"link/plc": part("degraded", "new")}, ""),  # degraded by a new device
         ({"link/plc": part("degraded")}, {"link/plc": part("down", "new")}, "link plc is down"),
         ({"uplink/a": part()}, {"uplink/a": part("starting", "new")}, "uplink a is starting"),
         ({"index/a": part()}, {"index/a": part("down")}, "index a is down"),
-        ({}, {"task/a": part("degraded")}, "task a crashes"),
-        ({CONSOLE: part()}, {}, "the console does not run"),
+        ({}, {"task/a": part("degraded")}, "task a is crashing"),
+        ({CONSOLE: part()}, {}, "the console is not running"),
         ({FLEET_SERVER: REACHED}, {FLEET_SERVER: FAILED}, ""),
         ({FLEET_SERVER: REACHED}, {FLEET_SERVER: LOST}, "path to the fleet server fails"),
         ({FLEET_SERVER: FAILED}, {FLEET_SERVER: LOST, FLEET_PROXY: REACHED}, ""),
@@ -113,7 +117,7 @@ LAB, PAGER = "destination/lab", "recipient/pager"
         ({}, {FLEET_SERVER: FAILED, FLEET_PROXY: FAILED}, ""),  # an earlier release did not probe them
     ],
 )
-def test_a_component_must_work_if_it_did(before: Any, after: Any, fault: str) -> None:
+def test_component_that_worked_before_must_still_work(before: Any, after: Any, fault: str) -> None:
     assert judged(snapshot(before), snapshot(after)).fault[: len(fault) or None] == fault
 
 
@@ -123,7 +127,7 @@ def test_a_component_must_work_if_it_did(before: Any, after: Any, fault: str) ->
         (server(), ""),  # the client is idle
         (server(allow=("10.0.0.0/24",)), ""),
         (server(allow=("10.0.1.0/24", "::1/128")), "not in `allow`"),
-        (server(port=503), "the port has moved from 502 to 503"),
+        (server(port=503), "the port has changed from 502 to 503"),
         (server(port=503, clients={SCADA: "10.0.0.1"}), ""),
         (server(host="10.0.0.1"), ""),
         (server(host="127.0.0.1"), "now listens on 127.0.0.1"),
@@ -133,13 +137,13 @@ def test_a_component_must_work_if_it_did(before: Any, after: Any, fault: str) ->
     ],
 )
 @pytest.mark.parametrize("name", ["server/hmi", "server/renamed"])
-def test_a_client_must_not_be_shut_out(name: str, after: ComponentSnapshot, obstacle: str) -> None:
+def test_client_must_not_be_locked_out(name: str, after: ComponentSnapshot, obstacle: str) -> None:
     before = snapshot({"server/hmi": server("old", clients={SCADA: "10.0.0.1"})})
-    fault = judged(before, snapshot({name: after})).fault
-    assert obstacle in fault if obstacle else not fault
+    reason = judged(before, snapshot({name: after})).fault
+    assert obstacle in reason if obstacle else not reason
 
 
-def test_clients_are_forgotten_after_a_while_and_a_flood_is_not_remembered() -> None:
+def test_client_log_expires_entries_and_is_bounded() -> None:
     log = ClientLog("::", 502, medium="tcp")
     log.served(SCADA, "10.0.0.1", 0)
     for host in (SCADA, *(f"10.1.{number // 256}.{number % 256}" for number in range(1000))):
@@ -157,7 +161,7 @@ def test_clients_are_forgotten_after_a_while_and_a_flood_is_not_remembered() -> 
         snapshot({"link/new": part()}, devices={"a": DeviceSnapshot(link="new", state="unknown")}),
     ],
 )
-def test_first_attempts_are_awaited_but_not_for_ever(trying: GatewaySnapshot) -> None:
+def test_first_attempts_are_awaited_for_a_limited_time(trying: GatewaySnapshot) -> None:
     trial = start(snapshot({LAB: REACHED}))
     verdicts = [trial.see(second, trying) for second in (0, 59, 60)]
     assert [verdict.outcome for verdict in verdicts] == [Outcome.WAITING, Outcome.WAITING, Outcome.KEEP]
@@ -177,7 +181,7 @@ def test_a_destination_must_get_its_usual_share(delivered: int, is_lost: bool) -
 
 
 @pytest.mark.parametrize("subject", ["link plc", "device a"])
-def test_a_person_may_accept_a_loss(subject: str) -> None:
+def test_operator_can_accept_a_loss(subject: str) -> None:
     devices = {"a": DeviceSnapshot(link="plc", state="ok")}
     trial = start(snapshot({"link/plc": part()}, good="a/x", devices=devices))
     after = snapshot({"link/plc": part("down")}, bad="a/x", devices=devices)
@@ -186,14 +190,14 @@ def test_a_person_may_accept_a_loss(subject: str) -> None:
     assert trial.see(2, after).outcome is Outcome.KEEP
 
 
-def test_the_baseline_of_an_earlier_release_is_judged_by_what_it_has() -> None:
+def test_baseline_of_an_earlier_release_is_evaluated_by_its_fields() -> None:
     baseline = msgspec.json.decode(b'{"run": "1 x", "good": ["a/x"], "is_well": true}', type=Baseline)
     trial = Trial(baseline, healthy_s=0, patience_s=90, now_s=0)
-    assert trial.see(1, snapshot(bad="a/x")).fault.startswith("0 tags are good, 1 were")
+    assert trial.see(1, snapshot(bad="a/x")).fault.startswith("0 tags are good, down from 1")
     assert trial.see(2, snapshot({LAB: part("down")}, good="a/x")).outcome is Outcome.KEEP
 
 
-def test_documents_of_an_earlier_release_are_judged_by_its_status() -> None:
+def test_documents_of_an_earlier_release_are_evaluated_by_its_status() -> None:
     def earlier(**queue: Any) -> GatewaySnapshot:
         lab = {"name": "lab", "driver": "a", "delivered_total": 5, **queue}
         status = {"started": "", "config_version": "", "changes_per_s": 0, "uplinks": [], "cluster": None}
@@ -204,7 +208,7 @@ def test_documents_of_an_earlier_release_are_judged_by_its_status() -> None:
         return earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
 
     before, after = earlier(reason="", waiting=0), earlier(reason="connection refused", waiting=2)
-    assert judged(before, after).fault == "destination lab fails: connection refused"
+    assert judged(before, after).fault == "destination lab is failing: connection refused"
 
 
 def test_a_release_that_does_not_report_its_console_is_kept() -> None:

@@ -1,4 +1,4 @@
-"""What the commands say of themselves."""
+"""Help texts and argument errors of the commands."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple
 
 
 @pytest.mark.parametrize("path", list(groups(cli)), ids=" ".join)
-def test_the_list_of_commands_is_whole_sentences_on_a_narrow_terminal(path: tuple[str, ...]) -> None:
-    said = CliRunner().invoke(cli, [*path, "--help"], terminal_width=80)
-    assert said.exit_code == 0
-    sections = said.output.partition("Options:\n")[2].split("\n\n")[1:]  # each begins with its heading
+def test_command_summaries_are_not_truncated_at_80_columns(path: tuple[str, ...]) -> None:
+    result = CliRunner().invoke(cli, [*path, "--help"], terminal_width=80)
+    assert result.exit_code == 0
+    sections = result.output.partition("Options:\n")[2].split("\n\n")[1:]  # each begins with its heading
     listed = [line for section in sections for line in section.splitlines()[1:]]
     assert listed
     assert [line for line in listed if not line.endswith(".") or line.endswith("...")] == []
-    assert max(map(len, said.output.splitlines())) <= 80
+    assert max(map(len, result.output.splitlines())) <= 80
 
 
 @pytest.mark.parametrize("words", [("check",), ("simulate", "modbus", "--map"), ("test-maps",)])
-def test_a_text_in_the_place_of_a_file_is_no_traceback(
+def test_text_passed_as_a_file_name_causes_no_traceback(
     words: tuple[str, ...], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("sys.argv", ["gateway", *words, "name,address,type\n" * 30])
@@ -40,6 +40,6 @@ def test_a_text_in_the_place_of_a_file_is_no_traceback(
     assert "expected a name of at most 255 bytes" in capsys.readouterr().err
 
 
-def test_an_alarm_is_shelved_only_with_a_reason() -> None:
-    said = CliRunner().invoke(cli, ["alarms", "shelve", "tank/level:high"])
-    assert (said.exit_code, "Missing option '--why'" in said.output) == (2, True)
+def test_shelving_an_alarm_requires_a_reason() -> None:
+    result = CliRunner().invoke(cli, ["alarms", "shelve", "tank/level:high"])
+    assert (result.exit_code, "Missing option '--why'" in result.output) == (2, True)

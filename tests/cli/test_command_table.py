@@ -45,8 +45,8 @@ def install(folder, commands, source=HELLO, more=""):
     return on_path(folder)
 
 
-def invoke(*words):
-    return CliRunner().invoke(cli, list(map(str, words)))
+def invoke(*arguments):
+    return CliRunner().invoke(cli, list(map(str, arguments)))
 
 
 def help_sections():
@@ -57,14 +57,14 @@ def help_sections():
     return {heading: " ".join(text.split()) for heading, text in zip(parts[1::2], parts[2::2], strict=True)}
 
 
-def test_the_help_has_every_command_under_a_heading_with_its_whole_summary():
+def test_help_lists_every_command_under_a_heading_with_its_full_summary():
     sections = help_sections()
     headings = ["Set up", "Run", "Inspect", "Operate", "Commission", "Hospital", "Several gateways"]
     assert list(sections) == ["Options", *headings]
     assert not any("..." in text for text in sections.values())
     assert set(re.findall(r"^  (\w[\w-]*)  ", invoke("--help").output, re.MULTILINE)) == set(cli.commands)
     assert "dicom Fetch studies" in sections["Hospital"]
-    assert "can Look at a CAN bus" in sections["Commission"]
+    assert "can Monitor, record and replay CAN traffic" in sections["Commission"]
 
 
 def test_the_list_has_the_commands_of_every_shipped_feature():
@@ -73,7 +73,7 @@ def test_the_list_has_the_commands_of_every_shipped_feature():
     assert tuple(declared["backup"].before_start) == (INTENT, RESTORE_REQUEST)
 
 
-def test_a_command_of_another_package_is_listed_and_runs(tmp_path, monkeypatch):
+def test_third_party_command_is_listed_and_runs(tmp_path, monkeypatch):
     uplinks = cli.commands["uplinks"]
     monkeypatch.setattr(uplinks, "commands", dict(uplinks.commands))
     with install(tmp_path, ["hello", "uplinks hello"]):
@@ -85,25 +85,27 @@ def test_a_command_of_another_package_is_listed_and_runs(tmp_path, monkeypatch):
         assert "Greet the operator" in invoke("uplinks", "hello", "--help").output
 
 
-def test_a_name_that_is_taken_stays_with_its_owner(tmp_path):
+def test_conflicting_command_name_stays_with_its_owner(tmp_path):
     with install(tmp_path, ["check", "alarms", "can", "journal dump", "check more", "hello"]):
-        faults = help_sections()["Not available"]
+        errors = help_sections()["Not available"]
         owners = {"check": "the gateway", "alarms": "feature alarms", "can": "driver can"}
         for name, owner in {**owners, "journal dump": "the group 'journal'"}.items():
-            assert f"feature greeter has the command '{name}', which belongs to {owner}" in faults
+            assert f"feature greeter declares the command '{name}', which belongs to {owner}" in errors
             assert "Greet" not in invoke(*name.split(), "--help").output
-        assert "feature greeter has the command 'check more', but 'check' is no group" in faults
+        assert (
+            "feature greeter declares the command 'check more', but 'check' is not a command group" in errors
+        )
         assert invoke("hello").output == "good morning\n"
 
 
 @pytest.mark.parametrize(
     ("source", "reason"),
     [
-        ("import no_such_library", "does not load: ModuleNotFoundError: No module named 'no_such_library'"),
-        ("hello = 3", "is of type int, expected a command of click"),
+        ("import no_such_library", "failed to load: ModuleNotFoundError: No module named 'no_such_library'"),
+        ("hello = 3", "is of type int, expected a click command"),
     ],
 )
-def test_a_command_that_does_not_load_names_its_feature(tmp_path, source, reason):
+def test_command_that_fails_to_load_names_its_feature(tmp_path, source, reason):
     message = f"the command 'hello' of feature greeter {reason}"
     with install(tmp_path, ["hello"], source):
         assert help_sections()["Not available"] == f"hello {message}"
@@ -121,7 +123,7 @@ def test_a_hook_adds_to_a_command_and_one_that_raises_is_reported(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("words", [["documents", "list"], ["journal", "replay", "x"], ["patients"]])
-def test_a_command_of_a_missing_feature_says_so(tmp_path, words):
+def test_command_of_a_missing_feature_reports_it(tmp_path, words):
     project = project_without(tmp_path / "project", "gateway/features/documents")
     command = [sys.executable, "-B", "-m", "gateway.cli.main", *words]
     done = subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)

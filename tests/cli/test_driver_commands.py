@@ -1,4 +1,4 @@
-"""Commands of drivers: of the gateway's own, of a package, and of one that does not load."""
+"""Driver commands: built-in, from a third-party package, and from a package that fails to load."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,14 +15,14 @@ from tests.plugins import installed
 
 
 def command(text: str) -> click.Command:
-    """Says its name and what it was given."""
+    """Return a command that prints `text` and its `--host` option."""
 
     @click.command(short_help=f"{text} of foo")
     @click.option("--host", default="nowhere")
-    def said(host: str) -> None:
+    def print_arguments(host: str) -> None:
         click.echo(f"{text} {host}")
 
-    return said
+    return print_arguments
 
 
 def read(data: bytes, file: str, **options: str) -> Draft:
@@ -75,48 +75,48 @@ def packages() -> Iterator[None]:
         yield
 
 
-def run(*words: object) -> Result:
-    return CliRunner().invoke(cli, list(map(str, words)))
+def run(*arguments: object) -> Result:
+    return CliRunner().invoke(cli, list(map(str, arguments)))
 
 
 @pytest.mark.parametrize("part", ["probe", "scan", "simulate"])
-def test_a_package_has_its_part_of_a_shared_command(part: str) -> None:
+def test_package_adds_a_subcommand_to_a_shared_command(part: str) -> None:
     assert run(part, "foo", "--host", "here").output == f"{part} here\n"
     assert run(part, "--help").exit_code == 0
     assert "foo" in run(part, "--help").output
 
 
-def test_a_package_has_commands_of_its_own() -> None:
+def test_package_adds_its_own_command_group() -> None:
     assert run("foo", "learn").output == "learn nowhere\n"
-    said = run("--help").output
-    assert "  foo         What foo does besides.\n" in said
-    assert "  run         Run the gateway" in said
-    assert "  modbus " not in said, "it has none"
+    output = run("--help").output
+    assert "  foo         What foo does besides.\n" in output
+    assert "  run         Run the gateway" in output
+    assert "  modbus " not in output, "modbus has no command group"
     assert "No such command 'modbus'" in run("modbus").output
 
 
-def test_a_package_imports_files(tmp_path: Path) -> None:
+def test_package_adds_an_import_format(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("good")
     done = run("import", "foo", tmp_path / "file", "--called", "basin")
     assert done.exit_code == 0, done.output
     assert "\n  basin:\n" in done.output
     assert "bar or foo" in " ".join(run("import", "--help").output.split())
-    wrong = run("import", "telegraf", tmp_path / "file", "--called", "basin")
-    assert str(wrong.exception) == "found --called with telegraf, expected it with foo only"
+    rejected = run("import", "telegraf", tmp_path / "file", "--called", "basin")
+    assert str(rejected.exception) == "found --called with telegraf, expected it only with foo"
 
 
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        ("simulate bar", "does not load: ImportError: libbar.so.3 is not there"),
-        ("simulate bar --any thing", "does not load: ImportError: libbar.so.3 is not there"),
-        ("import bar FILE", "does not load: ImportError: libbar.so.3 is not there"),
-        ("scan bar", "its scan() gives str, expected a command of click"),
+        ("simulate bar", "failed to load: ImportError: libbar.so.3 is not there"),
+        ("simulate bar --any thing", "failed to load: ImportError: libbar.so.3 is not there"),
+        ("import bar FILE", "failed to load: ImportError: libbar.so.3 is not there"),
+        ("scan bar", "its scan() returns str, expected a click command"),
         ("probe old", "is for version 0 of the driver contract"),
         ("old", "is for version 0 of the driver contract"),
     ],
 )
-def test_a_command_that_does_not_load_is_named_with_its_package(
+def test_command_that_fails_to_load_is_reported_with_its_package(
     tmp_path: Path, words: str, reason: str
 ) -> None:
     (tmp_path / "file").write_text("good")
@@ -127,14 +127,14 @@ def test_a_command_that_does_not_load_is_named_with_its_package(
     assert reason in str(error)
 
 
-def test_the_others_work_beside_one_that_does_not_load() -> None:
-    said = run("simulate", "--help").output
-    assert "bar     driver bar cannot be used: package of" in said
-    assert "modbus  Simulate the devices of a map" in said
+def test_other_drivers_work_when_one_fails_to_load() -> None:
+    output = run("simulate", "--help").output
+    assert "bar     driver bar cannot be used: package of" in output
+    assert "modbus  Simulate the devices of a map" in output
     assert run("simulate", "foo").output == "simulate nowhere\n"
 
 
-def test_a_probe_without_a_kind_is_that_of_the_default_driver(
+def test_probe_without_a_driver_uses_the_default_driver(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert "expected DIR LINK UNIT [ADDRESS]" in run("probe").output

@@ -1,4 +1,4 @@
-"""`gateway frames`: what goes over a wire of a running gateway, in words."""
+"""`gateway frames` prints the decoded traffic of a running gateway's link."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ S = 1_000_000_000
 READ = pdu.read(Table.HOLDING_REGISTERS, start=5, count=1)
 
 
-def test_frames_are_printed_as_they_come(
+def test_frames_are_printed_as_they_arrive(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(showing, "LOOK_S", 0.02)
@@ -35,21 +35,21 @@ def test_frames_are_printed_as_they_come(
 
 
 def watched(source: FakeSource, link: str, for_ns: int) -> Frames:
-    """What was there before is not shown."""
+    """Fake `watch_frames` so that frames from before the start are not shown."""
     source.watched[link] = for_ns
     return Frames(link=link, watched_s=for_ns / 1e9, last=1, missed=0, frames=[])
 
 
-def test_an_unknown_link_is_told_in_words() -> None:
+def test_unknown_link_is_reported() -> None:
     with (
         served(FakeSource()) as url,
-        pytest.raises(NotAGateway, match="no link 'plc9' with frames; /v1/status names all links"),
+        pytest.raises(NotAGateway, match="no link 'plc9' with frames; /v1/status lists all links"),
     ):
         show_frames("plc9", for_s=1, with_hex=False, url=url)
 
 
 class Hands:
-    """A clock that is set by hand."""
+    """A clock that the test sets manually."""
 
     def __init__(self) -> None:
         self.now_ns = 100 * S
@@ -61,25 +61,25 @@ class Hands:
         return self.now_ns + 1_700_000_000 * S
 
 
-def test_a_running_link_shows_its_frames_for_as_long_as_asked() -> None:
+def test_link_captures_frames_for_the_requested_time() -> None:
     session, clock = ClientSession(), Hands()
-    wires = Wires({"plc": session.frames}.get, clock=clock)  # type: ignore[arg-type]  # of its methods it needs two
+    wires = Wires({"plc": session.frames}.get, clock=clock)  # type: ignore[arg-type]  # a partial fake
 
-    def ask(number: int) -> None:
+    def exchange(number: int) -> None:
         session.request(7, READ, token=0, timeout_ns=S, now_ns=clock.now_ns)
         session.receive(mbap.encode(number, 7, b"\3\2\x12\x34"), clock.now_ns + 2_000_000)
 
-    ask(1)
+    exchange(1)
     assert wires.frames("nope", 0) is None
     assert wires.watch("nope", S) is None
-    begun = wires.watch("plc", 10 * S)
-    assert begun is not None
-    assert (begun.watched_s, begun.last, begun.frames) == (10.0, 0, [])
-    ask(2)
+    started = wires.watch("plc", 10 * S)
+    assert started is not None
+    assert (started.watched_s, started.last, started.frames) == (10.0, 0, [])
+    exchange(2)
     clock.now_ns += S
-    shown = wires.frames("plc", 0)
-    assert shown is not None
-    assert [(frame.time[11:], frame.way, frame.text) for frame in shown.frames] == [
+    captured = wires.frames("plc", 0)
+    assert captured is not None
+    assert [(frame.time[11:], frame.way, frame.text) for frame in captured.frames] == [
         ("22:15:00.000Z", "sent", "unit 7 read holding registers 5"),
         ("22:15:00.002Z", "received", "unit 7: 1 register 1234"),
     ]
@@ -88,9 +88,11 @@ def test_a_running_link_shows_its_frames_for_as_long_as_asked() -> None:
     patient = wires.frames("plc", 0)
     assert hurried is not None
     assert patient is not None
-    assert (len(hurried.frames), len(patient.frames)) == (0, 2), "too often: nothing new, nothing forgotten"
+    assert (len(hurried.frames), len(patient.frames)) == (0, 2), (
+        "polling too often returns nothing and loses nothing"
+    )
     clock.now_ns += 10 * S
-    ask(3)
+    exchange(3)
     after = wires.frames("plc", 2)
     assert after is not None
     assert (after.watched_s, after.frames) == (0.0, [])

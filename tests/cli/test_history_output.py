@@ -1,4 +1,4 @@
-"""What `gateway history` prints: fits a terminal, and programs can read it."""
+"""The output of `gateway history` fits a terminal and is machine-readable."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ LATER = "2026-05-01T10:05:00.000Z"
 
 
 def value(second: int, number: object, **more: object) -> ValueRow:
-    words: dict[str, object] = {
+    fields: dict[str, object] = {
         "name": "pump-07-in-a-hall-far-away/speed-of-the-first-motor", "time_origin": "gateway",
         "quality": "good",
         "time": f"2026-05-01T10:00:{second:02d}.500Z", "received": FROM, "value": number, "unit": "rpm",
         "e": 7, "n": second,
     }  # fmt: skip
-    return ValueRow(**(words | more))  # type: ignore[arg-type]  # by name
+    return ValueRow(**(fields | more))  # type: ignore[arg-type]  # keyword arguments
 
 
 ROWS: list[Row] = [
@@ -49,26 +49,26 @@ def pages(*groups: list[Row], every_s: float | None = None) -> list[HistoryAnswe
     ]
 
 
-def table(answers: list[HistoryAnswer], limit: int = 1000) -> list[str]:
+def table(responses: list[HistoryAnswer], limit: int = 1000) -> list[str]:
     out = io.StringIO()
-    write_table(iter(answers), limit, Console(file=out, width=80))
+    write_table(iter(responses), limit, Console(file=out, width=80))
     return out.getvalue().splitlines()
 
 
-def test_the_table_says_everything_and_values_fit_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_table_shows_all_details_and_values_fit_80_columns(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TZ", "UTC")
     lines = table(pages(ROWS[:4], ROWS[4:]))
     text = "\n".join(lines)
-    for word in (
+    for expected in (
         "2026-05-01", "10:00:00.500", "1499.99 rpm", "bad/comm-lost", "running: 5 min, until 10:05:00.000",
-        "back by 65 min, to 09:00:00.000", "nobody knows how long", "running rpm", "12 before thinned out",
-        "time uncertain/clock-not-synchronised", "device's time",
+        "back by 65 min, to 09:00:00.000", "duration unknown", "running rpm", "12 earlier values thinned out",
+        "time uncertain/clock-not-synchronised", "device timestamp",
     ):  # fmt: skip
-        assert word in text
+        assert expected in text
     assert max(len(line) for line in lines if "clock" not in line) <= 80
 
 
-def test_spans_fit_too_and_a_share_that_is_not_whole_is_not_shown_as_whole() -> None:
+def test_spans_fit_80_columns_and_a_partial_share_is_not_rounded_to_100() -> None:
     lines = table(
         pages([SPAN, msgspec.structs.replace(SPAN, good=0.0, mean=None, min=None, max=None)], every_s=60)
     )
@@ -78,7 +78,7 @@ def test_spans_fit_too_and_a_share_that_is_not_whole_is_not_shown_as_whole() -> 
     assert max(map(len, lines)) <= 80
 
 
-def test_programs_get_every_field(capsys: pytest.CaptureFixture[str]) -> None:
+def test_jsonl_and_csv_contain_every_field(capsys: pytest.CaptureFixture[str]) -> None:
     out = io.StringIO()
     assert write_jsonl(iter(pages(ROWS)), None, out) == 4
     assert [json.loads(line)["kind"] for line in out.getvalue().splitlines()] == [
@@ -91,7 +91,7 @@ def test_programs_get_every_field(capsys: pytest.CaptureFixture[str]) -> None:
     assert rows[2]["reason"] == "the gateway was not running"
     assert set(rows[0]) >= set(msgspec.to_builtins(ROWS[0]))
     assert set(rows[0]) >= set(msgspec.to_builtins(ROWS[2])) - {"lane"}
-    assert "the first 4 rows; --limit asks for more" in capsys.readouterr().err
+    assert "showing the first 4 rows; use --limit for more" in capsys.readouterr().err
     out = io.StringIO()
     write_csv(iter(pages([SPAN], every_s=60)), None, out)
     [row] = csv.DictReader(io.StringIO(out.getvalue()))

@@ -1,4 +1,6 @@
-"""`gateway service`: what it writes, in which order, and what it says of a service that is not well."""
+"""`gateway service`: the files that it writes, the order of its steps, and how it reports an unhealthy
+service.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,7 @@ STARTED += " edge-gateway-reset.path"
 
 
 class Machine:
-    """A root of its own; commands are written down, and answered as the test wants."""
+    """A fake machine with its own root directory. It records commands and returns preset results."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -37,11 +39,11 @@ class Machine:
         self.refuses = ""
         self.shows = ""
         self.others: dict[str, str] = {}  # what `systemctl show` prints for other units
-        for place in ("run/systemd/system", "srv/site", "srv/gateway/bin"):
-            (root / place).mkdir(parents=True)
-            (root / place).chmod(0o755)
-        for place in ("srv", "srv/gateway"):
-            (root / place).chmod(0o755)
+        for directory in ("run/systemd/system", "srv/site", "srv/gateway/bin"):
+            (root / directory).mkdir(parents=True)
+            (root / directory).chmod(0o755)
+        for directory in ("srv", "srv/gateway"):
+            (root / directory).chmod(0o755)
         (root / "srv/gateway/bin/gateway").write_text("")
         (root / "srv/gateway/bin/gateway").chmod(0o755)
 
@@ -64,10 +66,10 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path)
 
 
-def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
+def test_install_creates_the_user_and_unit_and_starts_the_service(machine: Machine) -> None:
     assert problems(PROGRAM, CONFIG, machine.host) == []
-    said: list[str] = []
-    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=said.append)
+    output: list[str] = []
+    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=output.append)
     assert machine.ran == [
         "systemd-sysusers /etc/sysusers.d/edge-gateway.conf",
         "chgrp edge-gateway /srv/site",
@@ -86,54 +88,54 @@ def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
     assert "/etc/edge-gateway" not in unit
     assert (machine.root / "srv/site/credentials").stat().st_mode & 0o777 == 0o700
     assert "dialout" in (machine.root / "etc/sysusers.d/edge-gateway.conf").read_text()
-    assert said[0].startswith("1. ")
-    assert f"     systemctl restart {STARTED}" in said
+    assert output[0].startswith("1. ")
+    assert f"     systemctl restart {STARTED}" in output
     installer = (machine.root / "etc/systemd/system/edge-gateway-installer.service").read_text()
     assert "ExecStart=/srv/gateway/bin/gateway fleet install --state /var/lib/edge-gateway " in installer
     assert "/etc/edge-gateway" not in installer
 
 
-def test_a_dry_run_says_the_same_and_does_nothing(machine: Machine) -> None:
-    said: list[str] = []
+def test_dry_run_prints_the_steps_and_changes_nothing(machine: Machine) -> None:
+    output: list[str] = []
     before = sorted(machine.root.rglob("*"))
-    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=True, say=said.append)
+    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=True, say=output.append)
     assert (machine.ran, sorted(machine.root.rglob("*"))) == ([], before)
-    assert "     write /etc/systemd/system/edge-gateway.service" in said
+    assert "     write /etc/systemd/system/edge-gateway.service" in output
 
 
-def test_a_step_that_fails_is_named_and_the_last(machine: Machine) -> None:
+def test_failing_step_is_named_and_stops_the_install(machine: Machine) -> None:
     machine.refuses = "daemon-reload"
-    with pytest.raises(GatewayError, match="systemd reads the unit: `systemctl daemon-reload` says: no"):
+    with pytest.raises(GatewayError, match="reload the systemd units: `systemctl daemon-reload` failed: no"):
         execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
     assert not any("restart" in command for command in machine.ran)
 
 
-def test_what_no_service_can_reach_is_refused(machine: Machine) -> None:
+def test_paths_that_the_service_cannot_access_are_rejected(machine: Machine) -> None:
     (machine.root / "srv/gateway").chmod(0o750)
     (line,) = problems(PROGRAM, CONFIG, machine.host)
-    assert line == "the user edge-gateway cannot pass through /srv/gateway: chmod o+x /srv/gateway"
-    found = problems(Path("/root/venv/bin/gateway"), Path("/tmp/site"), machine.host)
+    assert line == "the user edge-gateway cannot traverse /srv/gateway: chmod o+x /srv/gateway"
+    reasons = problems(Path("/root/venv/bin/gateway"), Path("/tmp/site"), machine.host)
     assert (
-        "/root/venv/bin/gateway is under /root, which no service sees: move it, to /opt or /srv for one"
-        in found
+        "/root/venv/bin/gateway is under /root, which the service cannot access: move it, for example to "
+        "/opt or /srv" in reasons
     )
-    assert any(line.startswith("/tmp/site is under /tmp") for line in found)
-    assert any("cannot be run" in line for line in found)
+    assert any(line.startswith("/tmp/site is under /tmp") for line in reasons)
+    assert any("is not executable" in line for line in reasons)
 
 
-def test_beside_the_package_or_without_systemd_it_is_refused(machine: Machine) -> None:
+def test_install_is_rejected_with_the_debian_package_or_without_systemd(machine: Machine) -> None:
     (machine.root / "run/systemd/system").rmdir()
     packaged = machine.root / PACKAGED_UNIT.relative_to("/")
     packaged.parent.mkdir(parents=True)
     packaged.touch()
-    found = problems(PROGRAM, CONFIG, machine.host)
-    assert [line.split(" ", 3)[:3] for line in found] == [
+    reasons = problems(PROGRAM, CONFIG, machine.host)
+    assert [line.split(" ", 3)[:3] for line in reasons] == [
         ["the", "Debian", "package"],
-        ["systemd", "does", "not"],
+        ["systemd", "is", "not"],
     ]
 
 
-def test_an_environment_under_home_is_seen_and_odd_paths_are_quoted() -> None:
+def test_environment_under_home_is_readable_and_special_paths_are_quoted() -> None:
     unit = unit_text(Path("/home/joe/my gw/bin/gateway"), Path("/etc/50%"))
     assert 'ExecStart="/home/joe/my gw/bin/gateway" run /etc/50%%\n' in unit
     assert "ProtectHome=read-only" in unit
@@ -141,7 +143,7 @@ def test_an_environment_under_home_is_seen_and_odd_paths_are_quoted() -> None:
 
 
 @pytest.mark.parametrize("is_purge", [False, True])
-def test_uninstall_keeps_what_was_kept_unless_purged(machine: Machine, is_purge: bool) -> None:
+def test_uninstall_keeps_the_state_unless_purged(machine: Machine, is_purge: bool) -> None:
     execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
     state = machine.root / "var/lib/edge-gateway/journal"
     state.mkdir(parents=True)
@@ -172,17 +174,17 @@ RUNS = {
         ({}, "", ""),
         ({"ActiveState": "reloading", "SubState": "reload"}, "", ""),
         ({"LoadState": "not-found"}, "no unit", "gateway service install DIR"),
-        ({"ActiveState": "failed", "ExecMainStatus": "78"}, "the configuration is wrong", "journalctl"),
-        ({"ActiveState": "failed", "Result": "watchdog"}, "it failed: watchdog", "journalctl"),
-        ({"ActiveState": "inactive"}, "it is stopped", "systemctl start edge-gateway"),
-        ({"ActiveState": "activating", "SubState": "auto-restart"}, "ends again and again", "journalctl"),
-        ({"UnitFileState": "disabled"}, "does not start at boot", "systemctl enable edge-gateway"),
+        ({"ActiveState": "failed", "ExecMainStatus": "78"}, "the configuration is invalid", "journalctl"),
+        ({"ActiveState": "failed", "Result": "watchdog"}, "the service failed: watchdog", "journalctl"),
+        ({"ActiveState": "inactive"}, "the service is stopped", "systemctl start edge-gateway"),
+        ({"ActiveState": "activating", "SubState": "auto-restart"}, "keeps exiting", "journalctl"),
+        ({"UnitFileState": "disabled"}, "is not enabled at boot", "systemctl enable edge-gateway"),
         ({"StatusText": "links 1 of 1 up; journal: the disk is full"}, "the disk is full", "operation.md"),
         ({"StatusText": "links 1 of 1 up; the file is refused"}, "is refused", "operation.md"),
         ({"StatusText": "the journal does not answer (normal)"}, "does not answer (normal)", "disk"),
     ],
 )
-def test_status_says_what_is_wrong_and_what_to_do(
+def test_status_reports_the_problem_and_a_remedy(
     machine: Machine, changed: dict[str, str], found: str, do: str
 ) -> None:
     machine.shows = "\n".join(f"{name}={value}" for name, value in (RUNS | changed).items())
@@ -197,7 +199,7 @@ def running(machine: Machine) -> Machine:
     return machine
 
 
-def test_status_names_a_fleet_server_that_is_no_member(running: Machine) -> None:
+def test_status_shows_a_fleet_server_that_is_not_a_member(running: Machine) -> None:
     assert "fleet" not in "".join(look(running.host).lines)
     running.others["edge-gateway-fleet-server.service"] = "ActiveState=active"
     assert look(running.host).lines[-1] == "  fleet     running: fleet server"
@@ -208,7 +210,7 @@ def test_status_names_a_fleet_server_that_is_no_member(running: Machine) -> None
 def test_status_names_every_unit_that_fails(running: Machine, name: str, state: str) -> None:
     running.others[f"edge-gateway-{name}.service"] = state
     (finding,) = look(running.host).findings
-    assert finding.found == f"the {name.replace('-', ' ')} fails"
+    assert finding.found == f"the {name.replace('-', ' ')} is failing"
 
 
 def test_status_reports_the_previous_version_until_the_gateway_restarts(running: Machine) -> None:
@@ -217,6 +219,6 @@ def test_status_reports_the_previous_version_until_the_gateway_restarts(running:
     (runtime / "console").touch()
     os.utime(runtime / "outdated", (200, 200))
     os.utime(runtime / "console", (100, 100))
-    assert "the previous version still runs" in look(running.host).findings[0].found
+    assert "the previous version is still running" in look(running.host).findings[0].found
     os.utime(runtime / "console", (300, 300))
     assert look(running.host).findings == ()

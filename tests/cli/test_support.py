@@ -1,4 +1,4 @@
-"""`gateway support`: everything that helps, and nothing that opens a door."""
+"""`gateway support` collects diagnostic data and no secrets."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ uplinks:
 """
 
 
-def test_what_helps_is_in_it_and_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bundle_has_diagnostics_and_no_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cli.support.COMMAND_TIMEOUT_S", patience(10))
     (tmp_path / "gateway.yaml").write_text(SITE)
     (tmp_path / "devices.yaml").write_text(
@@ -31,21 +31,21 @@ def test_what_helps_is_in_it_and_no_secret(tmp_path: Path, monkeypatch: pytest.M
     (tmp_path / "pass.txt").write_text("hunter2")
     (tmp_path / "pass.txt").chmod(0o600)
     file = tmp_path / "out.zip"
-    words = ["support", str(file), "--config", str(tmp_path), "--url", f"http://127.0.0.1:{dead_port()}"]
-    result = CliRunner().invoke(cli, words)
+    arguments = ["support", str(file), "--config", str(tmp_path), "--url", f"http://127.0.0.1:{dead_port()}"]
+    result = CliRunner().invoke(cli, arguments)
     assert result.exit_code == 0, result.output
-    assert "not in it: status.json: no gateway answers" in result.output
+    assert "not included: status.json: no gateway is responding" in result.output
     with zipfile.ZipFile(file) as archive:
-        said = {name: archive.read(name) for name in archive.namelist()}
+        contents = {name: archive.read(name) for name in archive.namelist()}
     assert {"configuration/gateway.yaml", "configuration/devices.yaml", "check.txt", "versions.txt"} <= {
-        *said
+        *contents
     }
-    assert b"edge-gateway" in said["versions.txt"]
-    assert b"password_file: pass.txt" in said["configuration/gateway.yaml"], "a name is no secret"
-    assert not [name for name, data in said.items() if b"hunter2" in data]
+    assert b"edge-gateway" in contents["versions.txt"]
+    assert b"password_file: pass.txt" in contents["configuration/gateway.yaml"], "a name is no secret"
+    assert not [name for name, data in contents.items() if b"hunter2" in data]
     assert file.stat().st_mode & 0o077 == 0
-    again = CliRunner().invoke(cli, words)
-    assert "is there already" in str(again.exception)
+    repeated = CliRunner().invoke(cli, arguments)
+    assert "already exists" in str(repeated.exception)
 
 
 @pytest.mark.parametrize(
@@ -58,5 +58,5 @@ def test_what_helps_is_in_it_and_no_secret(tmp_path: Path, monkeypatch: pytest.M
         ("secret: {name: x}", "secret: {name: x}"),
     ],
 )
-def test_secrets_are_stars(text: str, left: str) -> None:
+def test_secrets_are_masked(text: str, left: str) -> None:
     assert hide_known(text.encode()).decode() == left

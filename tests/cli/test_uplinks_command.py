@@ -1,4 +1,4 @@
-"""`gateway uplinks`: a row for each, and a plot as wide as the terminal."""
+"""`gateway uplinks` prints a row for each uplink and a plot as wide as the terminal."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ def test_rows_and_a_plot():
         ["hall", "good", "at", "least", "90.0", "kB/s", "0", "B/s"],
     ]
     assert lines.pop(3) == "cloud: it is slow"
-    assert lines[4] == "cloud: sent, at most 8.0 kB/s"
+    assert lines[4] == "cloud: send rate, peak 8.0 kB/s"
     assert len(lines[5]) == 72
     assert lines[5][-2:] == "▁█"
     assert lines[6] == " " * 71 + "!"
     assert "█" not in "".join(lines_of([full], width=72, is_unicode=False))
 
 
-def test_the_budget_is_shown_where_there_is_one():
+def test_budget_is_shown_if_configured():
     budget = BudgetStatus(used_bytes=5_000_000, limit_bytes=500_000_000, ends="2026-02-01T00:00:00Z")
     lines = list(lines_of([LineView(name="u", line="good", budget=budget)], width=72, is_unicode=True))
     assert lines[1].endswith("1% of 500.0 MB until 2026-02-01")

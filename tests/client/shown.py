@@ -1,4 +1,4 @@
-"""A sink for drivers in tests: what each point shows, and receipts that the test commits."""
+"""A sink for driver tests. It records each point's value and returns receipts that the test can commit."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.core.quality import describe
 
 
 class Paper:
-    """The receipt of one batch: committed when the test says so."""
+    """A receipt for one batch, which the test commits."""
 
     def __init__(self) -> None:
         self.is_done = False
@@ -33,7 +33,10 @@ class Paper:
 
 
 class Shown:
-    """Sink: every batch, and what each point shows. `commits` False: the test commits."""
+    """A sink that records every batch and each point's latest value.
+
+    If `commits` is false, the test commits.
+    """
 
     def __init__(self, *, commits: bool = True) -> None:
         self.commits = commits
@@ -59,7 +62,7 @@ class Shown:
         return paper
 
     def commit(self, count: int = 1 << 30) -> None:
-        """The oldest so many are on disk."""
+        """Commit the oldest `count` receipts."""
         for _ in range(min(count, len(self.papers))):
             self.papers.popleft().commit()
 
@@ -76,5 +79,5 @@ class Shown:
         return 0
 
     def of(self, tag: str) -> list[tuple[Value, str]]:
-        """What was shown of one tag."""
+        """Return all values and qualities recorded for one tag."""
         return [(value, text) for name, value, text in self.history if name == tag]

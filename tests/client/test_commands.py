@@ -1,4 +1,4 @@
-"""What every driver does with a command, in front of a device that a test scripts."""
+"""The command handling that all drivers share, tested with a scripted device."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from tests.virtual_time import now_ns, run
 
 S = 10**9
 BOUNDS = command_bounds("test", "devices")
-Target = str  # what a tag is written by: "direct", "selected", "read back"
+Target = str  # how a tag is written: "direct", "selected" or "read back"
 
 
 class Device(DeviceCommands[Target, int]):
-    """Takes a second for each thing. Selections are numbered."""
+    """A device that takes one second per operation and numbers its selections."""
 
     def __init__(self) -> None:
         layout = Layout(device="d", scan="", points=[Point(device="d", tag="t", type=ValueType.FLOAT)])
         self.batcher = EventBatcher(layout)
         self.done: list[tuple[object, ...]] = []
         self.refusal = ""
-        self.shows: Value = None  # what it answers when it is read
+        self.shows: Value = None  # the value returned when it is read
 
     def objection(self, target: Target, value: Value) -> str:
         return "found text" if isinstance(value, str) else ""
@@ -71,7 +71,7 @@ class Device(DeviceCommands[Target, int]):
         self.report(self.shows)
 
     def report(self, value: Value) -> None:
-        """It shows this."""
+        """Report a value from the device."""
         self.batcher.begin(Cause.EVENT, received_ns=0, monotonic_ns=0)
         self.batcher.add([0], values=[value], quality=[q.GOOD], native=[0], times=[None], doubts=[q.GOOD])
         self.batcher.batches(received_ns=0, monotonic_ns=0)
@@ -102,10 +102,10 @@ def command(
 
 
 def nothing() -> None:
-    """Nobody waits for it."""
+    """A callback that does nothing."""
 
 
-def test_it_is_what_the_gateway_asks_of_a_driver() -> None:
+def test_executor_implements_the_driver_protocols() -> None:
     async def script(executor: Executor, _device: Device) -> None:
         assert isinstance(executor, JudgingTarget)
         assert isinstance(executor, SelectTarget)
@@ -120,13 +120,11 @@ def test_it_is_what_the_gateway_asks_of_a_driver() -> None:
 @pytest.mark.parametrize(
     ("tag", "value", "reason", "cause"),
     [
-        ("nothing", 1.0, "d/nothing cannot be written", RefusalCause.NOT_WRITABLE),
+        ("nothing", 1.0, "d/nothing is not writable", RefusalCause.NOT_WRITABLE),
         ("a", "x", "found text", RefusalCause.VALUE),
     ],
 )
-def test_what_cannot_be_written_is_never_sent(
-    tag: str, value: Value, reason: str, cause: RefusalCause
-) -> None:
+def test_invalid_command_is_never_sent(tag: str, value: Value, reason: str, cause: RefusalCause) -> None:
     async def script(executor: Executor, device: Device) -> None:
         for result in (
             await executor.execute(command(tag, value), nothing),
@@ -143,23 +141,23 @@ def test_a_point_is_selected_and_then_operated() -> None:
         assert (await executor.execute(command("s"), nothing)).outcome is Outcome.SENT
         assert device.done == [("select", 1.0), ("operate", 1.0, 1)]
         device.refusal = "busy"
-        refused = await executor.execute(command("s"), nothing)
-        assert (refused.outcome, refused.reason) == (Outcome.REJECTED, "selecting it: busy")
+        rejected = await executor.execute(command("s"), nothing)
+        assert (rejected.outcome, rejected.reason) == (Outcome.REJECTED, "select failed: busy")
         assert len(device.done) == 2, "nothing is operated behind a selection that failed"
 
     driven(script)
 
 
-def test_a_selection_from_afar_is_used_once_and_for_its_own_value() -> None:
+def test_remote_selection_is_valid_once_and_only_for_its_value() -> None:
     async def script(executor: Executor, device: Device) -> None:
         assert (await executor.select(command("s", name="one"))).outcome is Outcome.ACCEPTED
         assert (await executor.execute(command("s", selection="one"), nothing)).outcome is Outcome.SENT
         assert device.done == [("select", 1.0), ("operate", 1.0, 1)]
         await executor.select(command("s", name="two"))
         for late in (command("s", selection="one"), command("s", 2.0, selection="two")):
-            refused = await executor.execute(late, nothing)
-            assert refused.cause is RefusalCause.NOT_SELECTED
-            assert refused.reason == "the device holds no such selection any more"
+            rejected = await executor.execute(late, nothing)
+            assert rejected.cause is RefusalCause.NOT_SELECTED
+            assert rejected.reason == "the device no longer has this selection"
         await executor.select(command("s", name="three"))
         await executor.cancel("three")
         await executor.cancel("three")
@@ -170,7 +168,7 @@ def test_a_selection_from_afar_is_used_once_and_for_its_own_value() -> None:
     driven(script)
 
 
-def test_the_oldest_of_too_many_selections_is_forgotten() -> None:
+def test_oldest_selection_is_discarded_at_the_limit() -> None:
     async def script(executor: Executor, device: Device) -> None:
         for number in range(SELECTIONS_MAX + 1):
             await executor.select(command("s", name=str(number)))
@@ -183,16 +181,16 @@ def test_the_oldest_of_too_many_selections_is_forgotten() -> None:
     driven(script)
 
 
-def test_one_too_many_waits_or_is_refused() -> None:
+def test_command_over_the_limit_waits_or_is_rejected() -> None:
     async def script(executor: Executor, _device: Device) -> None:
         loop = asyncio.get_running_loop()
         first = loop.create_task(executor.execute(command("s"), nothing))
         await asyncio.sleep(0.5)
-        refused = await executor.execute(command("s"), nothing)
-        assert (refused.outcome, refused.cause) == (Outcome.REJECTED, RefusalCause.BUSY)
+        rejected = await executor.execute(command("s"), nothing)
+        assert (rejected.outcome, rejected.cause) == (Outcome.REJECTED, RefusalCause.BUSY)
         late = await executor.execute(command("a", within_s=1), nothing)
         assert late.outcome is Outcome.EXPIRED
-        assert late.reason.endswith("expected 1 at most (at_once at the device)")
+        assert late.reason.endswith("expected at most 1 (set at_once on the device)")
         assert (await executor.execute(command("a"), nothing)).outcome is Outcome.SENT
         assert (await first).outcome is Outcome.SENT
         commands, _ = executor.levels()
@@ -201,24 +199,24 @@ def test_one_too_many_waits_or_is_refused() -> None:
     driven(script, at_once=1)
 
 
-def test_a_command_is_verified_by_what_the_point_shows() -> None:
+def test_command_is_verified_by_read_back() -> None:
     sent: list[int] = []
 
     async def script(executor: Executor, device: Device) -> None:
-        device.shows = 42.1000001  # through 32 bits
+        device.shows = 42.1000001  # rounded to 32 bits
         result = await executor.execute(command("r", 42.1), lambda: sent.append(now_ns()))
         assert (result.outcome, result.value, len(sent)) == (Outcome.VERIFIED, device.shows, 1)
         device.shows = 7.0
         result = await executor.execute(command("r", 43.0), nothing)
         assert result.outcome is Outcome.UNKNOWN
-        assert result.reason == "confirmed by the device, but it did not show 43.0 in time"
+        assert result.reason == "confirmed by the device, but 43.0 was not read back in time"
         assert device.done.count(("read",)) == 3
         task = asyncio.get_running_loop().create_task(executor.execute(command("r", 44.0), nothing))
         await asyncio.sleep(0.5)
-        device.report(44.0)  # before it confirms
+        device.report(44.0)  # before the device confirms
         assert (await task).outcome is Outcome.VERIFIED
         device.refusal = "no"
         assert (await executor.execute(command("r", 44.0), nothing)).reason == "no"
-        assert not device.batcher.watches, "nobody listens any more"
+        assert not device.batcher.watches, "no watch is left"
 
     driven(script)

@@ -1,4 +1,4 @@
-"""The simulated plant obeys physics, whatever happens to its set-points."""
+"""The simulated plant obeys physics for any set-points."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def noise_of(seed: int):  # type: ignore[no-untyped-def]  # a closure over one g
 
 
 def numbers(part: Boiler | Tank | Meter) -> list[float]:
-    found: list[float] = []
+    values: list[float] = []
     for value in msgspec.structs.astuple(part):
-        found += value if isinstance(value, tuple) else [value] if isinstance(value, (int, float)) else []
-    return [float(number) for number in found]
+        values += value if isinstance(value, tuple) else [value] if isinstance(value, (int, float)) else []
+    return [float(number) for number in values]
 
 
 @pytest.mark.long
@@ -41,7 +41,7 @@ def numbers(part: Boiler | Tank | Meter) -> list[float]:
         max_size=8,
     ),
 )
-def test_hours_of_anything_stay_finite_and_within_bounds(
+def test_values_stay_finite_and_bounded_for_any_inputs(
     seed: int, moves: list[tuple[float, float, bool, bool, float]]
 ) -> None:
     plant, noise = Plant(), noise_of(seed)
@@ -77,19 +77,19 @@ def test_water_warms_exactly_when_more_heat_goes_in_than_out(
     boiler.step(0.05, silence)
     assert boiler.loss_kw >= 0.0
     assert boiler.heat_kw >= 0.0
-    if abs(balance_kw) > 5.0:  # the burner's ramp moves by less than that within a step
+    if abs(balance_kw) > 5.0:  # the burner's ramp changes it by less than this in one step
         assert (boiler.water_c > before) == (balance_kw > 0.0)
 
 
-def test_energy_of_a_run_is_what_the_water_gained_and_lost() -> None:
+def test_net_energy_matches_the_temperature_change() -> None:
     boiler = Boiler(setpoint_c=75.0)
-    began, into_kj = boiler.water_c, 0.0
+    initial_c, into_kj = boiler.water_c, 0.0
     for _ in range(1200):
         boiler.step(0.05, silence)
-        # What a step used: the flame after the step's own modulation, the loss before the water moved.
+        # A step uses the flame after its own modulation, and the loss before the temperature changed.
         into_kj += (boiler.heat_kw - _loss_before(boiler)) * 0.05
-    assert into_kj == pytest.approx((boiler.water_c - began) * Boiler.HEAT_KJ_PER_K, rel=0.01)
-    assert boiler.water_c > began + 5.0
+    assert into_kj == pytest.approx((boiler.water_c - initial_c) * Boiler.HEAT_KJ_PER_K, rel=0.01)
+    assert boiler.water_c > initial_c + 5.0
 
 
 def _loss_before(boiler: Boiler) -> float:
@@ -137,7 +137,7 @@ def test_the_level_follows_the_flows(level: float, stem: float, pump: bool) -> N
 
 def test_the_pump_starts_high_stops_low_and_counts_its_hours() -> None:
     tank = Tank(level_m=0.9, valve=0.5, stem=0.5)
-    began, levels, was = tank.pump_s, list[tuple[bool, float]](), tank.pump_running
+    initial_s, levels, was = tank.pump_s, list[tuple[bool, float]](), tank.pump_running
     for _ in range(40_000):
         tank.step(0.05, silence)
         if tank.pump_running != was:
@@ -149,10 +149,10 @@ def test_the_pump_starts_high_stops_low_and_counts_its_hours() -> None:
     assert stops
     assert all(level == pytest.approx(Tank.START_LEVEL, abs=0.01) for level in starts)
     assert all(level == pytest.approx(Tank.STOP_LEVEL, abs=0.01) for level in stops)
-    assert tank.pump_s > began
+    assert tank.pump_s > initial_s
 
 
-def test_the_meter_feels_the_pump_start() -> None:
+def test_meter_shows_the_pump_inrush() -> None:
     plant = Plant()
     plant.tank.level_m, plant.tank.valve = 1.29, 1.0
     plant.step(0.05, silence)
@@ -171,7 +171,7 @@ def test_the_meter_feels_the_pump_start() -> None:
 
 
 @pytest.mark.long
-def test_three_hours_untouched_stay_plausible() -> None:
+def test_values_stay_plausible_for_three_hours_without_input() -> None:
     plant = Plant()
     plant.step(3 * 3600.0, noise_of(11))
     assert plant.boiler.water_c == pytest.approx(plant.boiler.setpoint_c, abs=1.5)
@@ -180,7 +180,7 @@ def test_three_hours_untouched_stay_plausible() -> None:
 
 
 def test_the_same_seed_gives_the_same_plant() -> None:
-    one, other = Plant(), Plant()
-    one.step(100.0, noise_of(7))
+    first, other = Plant(), Plant()
+    first.step(100.0, noise_of(7))
     other.step(100.0, noise_of(7))
-    assert one == other
+    assert first == other

@@ -1,4 +1,4 @@
-"""What a device reports, as batches; and points of which something else is known than a value."""
+"""Batching of device events, and marking points with a quality instead of a new value."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def begin(batcher: EventBatcher, cause: Cause) -> None:
     batcher.begin(cause, received_ns=1, monotonic_ns=2)
 
 
-def test_what_came_together_is_one_batch_while_it_has_one_cause() -> None:
+def test_consecutive_events_with_the_same_cause_form_one_batch() -> None:
     batcher = EventBatcher(LAYOUT)
     begin(batcher, Cause.EVENT)
     add(batcher, [0, 1], [1.0, 2.0])
@@ -55,7 +55,7 @@ def test_marked_points_keep_their_value_unless_they_have_none() -> None:
     batcher.mark([1, 2], LOST)
     batcher.mark([1], LOST)
     (batch,) = done(batcher)
-    assert batch.columns == (0, 1, 0, 1, 2), "of a point that never came nothing is uncertain"
+    assert batch.columns == (0, 1, 0, 1, 2), "a point that never had a value is not marked uncertain"
     assert batch.values == (1.0, 2.0, 1.0, None, None)
     assert batch.quality == (q.GOOD, q.GOOD, q.UNCERTAIN | q.STALE, LOST, LOST)
     assert batch.native == (5, 5, 5, 0, 0)
@@ -64,7 +64,7 @@ def test_marked_points_keep_their_value_unless_they_have_none() -> None:
     assert not done(batcher), "it is bad already"
 
 
-def test_news_is_what_differs_by_more_than_its_deadband() -> None:
+def test_only_changes_beyond_the_deadband_are_reported() -> None:
     high = Limit(0, 10, BEYOND["uncertain"], BEYOND["uncertain"])
     batcher = EventBatcher(LAYOUT, deadbands=(0.0, 0.5, 0.0), limits={2: high})
     begin(batcher, Cause.CYCLIC)
@@ -75,38 +75,38 @@ def test_news_is_what_differs_by_more_than_its_deadband() -> None:
     assert not batcher.is_news(1, 1.5, q.GOOD)
     assert batcher.is_news(1, 1.6, q.GOOD)
     assert batcher.is_news(1, 1.0, q.UNCERTAIN)
-    assert not batcher.is_news(2, 99.0, q.GOOD), "out of range is as it was"
+    assert not batcher.is_news(2, 99.0, q.GOOD), "it is still out of range"
     (batch,) = done(batcher)
     assert batch.quality == (q.GOOD, q.GOOD, q.UNCERTAIN | q.OUT_OF_RANGE)
 
 
-def test_a_lost_device_has_no_values_but_what_stays_true() -> None:
+def test_lost_device_keeps_only_its_lasting_values() -> None:
     batcher = EventBatcher(LAYOUT, lasting=[1])
-    told: list[tuple[Value, int]] = []
+    notified: list[tuple[Value, int]] = []
 
-    def tell(value: Value, quality: int) -> None:
-        told.append((value, quality))
+    def on_value(value: Value, quality: int) -> None:
+        notified.append((value, quality))
 
-    assert batcher.watches.watch(0, tell)
+    assert batcher.watches.watch(0, on_value)
     begin(batcher, Cause.EVENT)
     add(batcher, [0, 1], [1.0, 2.0])
     done(batcher)
     lost = batcher.lost(received_ns=1, monotonic_ns=2)
     assert (lost.columns, lost.values, lost.quality) == ((0, 2), (None, None), LOST)
-    assert told == [(1.0, q.GOOD), (None, LOST)]
-    batcher.watches.unwatch(0, tell)
+    assert notified == [(1.0, q.GOOD), (None, LOST)]
+    batcher.watches.unwatch(0, on_value)
     assert not batcher.is_known(0)
     assert batcher.is_news(0, 1.0, q.GOOD)
 
 
-def test_what_a_device_recorded_is_no_answer_to_a_command_and_no_last_value() -> None:
+def test_history_values_neither_notify_watches_nor_become_the_last_value() -> None:
     batcher = EventBatcher(LAYOUT)
-    told: list[Value] = []
-    assert batcher.watches.watch(0, lambda value, _quality: told.append(value))
+    notified: list[Value] = []
+    assert batcher.watches.watch(0, lambda value, _quality: notified.append(value))
     begin(batcher, Cause.EVENT)
     add(batcher, [0], [1])
     begin(batcher, Cause.HISTORY)
     add(batcher, [0], [5])
     assert [batch.values for batch in done(batcher)] == [(1,), (5,)]
-    assert told == [1]
+    assert notified == [1]
     assert batcher.is_news(0, 5, 0)

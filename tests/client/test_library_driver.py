@@ -1,4 +1,6 @@
-"""A driver around an asyncio library, as short as the kit makes it, and a plant that comes and goes."""
+"""A minimal driver built with the driver kit around an asyncio library, and a plant that can be
+disconnected.
+"""
 
 from __future__ import annotations
 
@@ -30,15 +32,15 @@ from tests.virtual_time import now_ns, run
 S = 10**9
 
 
-# --- somebody else's library --------------------------------------------------------------------------------
+# --- a third-party library ---
 
 
 class ValveError(Exception):
-    """What the library raises when its connection is gone."""
+    """Raised by the library when its connection is lost."""
 
 
 class Plant:
-    """What the library talks to."""
+    """The device that the library connects to."""
 
     def __init__(self) -> None:
         self.values: dict[str, float] = {"level": 4.0, "valve": 0.0}
@@ -48,14 +50,14 @@ class Plant:
         self.reads = 0
 
     def cut(self) -> None:
-        """The cable is gone."""
+        """Simulate an unplugged cable."""
         self.is_there = False
         for client in self.clients:
             client.changes.put_nowait(None)
 
 
 class Client:
-    """One connection: `read`, `write`, and changes that it is told of."""
+    """One connection, with `read`, `write` and a subscription to changes."""
 
     def __init__(self, plant: Plant) -> None:
         self.plant = plant
@@ -94,7 +96,7 @@ async def connected(plant: Plant) -> AsyncIterator[Client]:
     finally:
         plant.clients.discard(client)
         if not plant.is_there:
-            await asyncio.sleep(3600)  # it says good-bye to nobody
+            await asyncio.sleep(3600)  # closing hangs, because the peer is gone
 
 
 # --- the driver ---------------------------------------------------------------------------------------------
@@ -104,11 +106,11 @@ BOUNDS = command_bounds("valves", "valves")
 
 
 class ValveDriver(DeviceCommands[str, None]):
-    """Polls one tag, is told of another, and writes that one."""
+    """A driver that polls one tag, and subscribes to and writes another."""
 
     frames = None
 
-    def __init__(self, plant: Plant, polled: Layout, told: Layout, *, sink: Sink, clock: Clock) -> None:
+    def __init__(self, plant: Plant, polled: Layout, subscribed: Layout, *, sink: Sink, clock: Clock) -> None:
         self.sink, self.clock = sink, clock
         self.connection = ClientConnection(
             "line", "plant", lambda: connected(plant), clock=clock, losses=(ValveError,)
@@ -117,7 +119,7 @@ class ValveDriver(DeviceCommands[str, None]):
         self.polling = Polling(
             {polled: 10 * S}, self.read, sink=sink, clock=clock, devices=devices, losses=(ValveError,)
         )
-        self.events = EventBatcher(told)
+        self.events = EventBatcher(subscribed)
         commands = CommandExecutor(
             self,
             {("d", "valve"): "valve"},
@@ -183,11 +185,11 @@ Script = Callable[[ValveDriver, Plant, Shown], Awaitable[None]]
 
 def driven(script: Script) -> None:
     async def main() -> None:
-        plant, shown = Plant(), Shown()
-        driver = ValveDriver(plant, layout("level"), layout("valve"), sink=shown, clock=LoopClock())
+        plant, sink = Plant(), Shown()
+        driver = ValveDriver(plant, layout("level"), layout("valve"), sink=sink, clock=LoopClock())
         assert isinstance(driver, LinkDriver)
         task = asyncio.get_running_loop().create_task(driver.run())
-        await script(driver, plant, shown)
+        await script(driver, plant, sink)
         task.cancel()
         await asyncio.wait([task])
         assert not plant.clients, "it takes leave"
@@ -199,7 +201,7 @@ def driven(script: Script) -> None:
 GOOD: Mapping[str, tuple[Value, str]] = {"d/level": (4.0, "good"), "d/valve": (0.0, "good")}
 
 
-def test_values_are_polled_and_told_and_written() -> None:
+def test_values_are_polled_subscribed_and_written() -> None:
     async def script(driver: ValveDriver, plant: Plant, shown: Shown) -> None:
         await until(lambda: shown.points == GOOD)
         (client,) = plant.clients
@@ -216,12 +218,12 @@ def test_values_are_polled_and_told_and_written() -> None:
         assert (await running).outcome is Outcome.VERIFIED
         report = driver.report(now_ns())
         assert (report.state, report.reason, report.connects) == (LinkState.UP, "", 1)
-        assert [one.state for one in report.devices] == ["ok"]
+        assert [device.state for device in report.devices] == ["ok"]
 
     driven(script)
 
 
-def test_a_lost_connection_is_told_once_and_opened_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_lost_connection_is_reported_once_and_reopened(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
 
     async def script(driver: ValveDriver, plant: Plant, shown: Shown) -> None:
@@ -233,30 +235,30 @@ def test_a_lost_connection_is_told_once_and_opened_again(caplog: pytest.LogCaptu
         assert "refused" in driver.offline_reason("d")
         report = driver.report(now_ns())
         assert report.state is not LinkState.UP
-        assert [one.state for one in report.devices] == ["demoted"]
+        assert [device.state for device in report.devices] == ["demoted"]
         plant.is_there = True
         await until(lambda: shown.points == GOOD)
         assert driver.report(now_ns()).connects == 2
 
     driven(script)
-    said = [record.message for record in caplog.records]
-    assert said == ["link is up", "link is down, trying again until it is back", "link is back"]
+    logged = [record.message for record in caplog.records]
+    assert logged == ["link is up", "link is down, reconnecting", "link is up again"]
 
 
-def test_a_connection_that_does_not_open_or_is_given_up() -> None:
+def test_dropped_connection_and_connect_timeout_are_reported() -> None:
     async def script(driver: ValveDriver, plant: Plant, shown: Shown) -> None:
         await until(lambda: shown.points == GOOD)
         plant.is_slow = True
-        driver.connection.drop("nothing is answered any more")
+        driver.connection.drop("the device stopped responding")
         await asyncio.sleep(0.1)
-        assert driver.offline_reason("d") == "nothing is answered any more"
+        assert driver.offline_reason("d") == "the device stopped responding"
         await asyncio.sleep(10)
         assert driver.offline_reason("d") == "no connection within 5 s"
 
     driven(script)
 
 
-def test_that_we_close_is_no_loss() -> None:
+def test_shutdown_is_not_reported_as_a_loss() -> None:
     async def main() -> None:
         lost: list[int] = []
         connection = ClientConnection("line", "plant", lambda: connected(Plant()), clock=LoopClock())
@@ -273,8 +275,8 @@ def test_that_we_close_is_no_loss() -> None:
 
 
 @pytest.mark.parametrize("is_grouped", [False, True])
-def test_only_what_the_library_calls_a_loss_is_one(*, is_grouped: bool) -> None:
-    """A fault of the driver ends it, and its task is started anew with the trace in the log."""
+def test_only_declared_exceptions_count_as_connection_loss(*, is_grouped: bool) -> None:
+    """Any other exception ends the driver, whose task is then restarted with the traceback in the log."""
     raised: list[Exception] = [ValveError("reset"), ValueError("found -1")]
 
     async def work(_client: Client) -> None:
@@ -294,7 +296,7 @@ def test_only_what_the_library_calls_a_loss_is_one(*, is_grouped: bool) -> None:
 
 
 @pytest.mark.parametrize("is_there", [True, False])
-def test_a_link_ends_although_its_library_loses_the_cancellation(is_there: bool) -> None:
+def test_link_stops_even_if_the_library_swallows_the_cancellation(is_there: bool) -> None:
     @asynccontextmanager
     async def careless() -> AsyncIterator[None]:
         try:
@@ -315,13 +317,13 @@ def test_a_link_ends_although_its_library_loses_the_cancellation(is_there: bool)
 
 
 @pytest.mark.parametrize("where", ["connect", "work"])
-def test_a_link_goes_on_although_its_library_raises_a_cancellation_that_nobody_asked_for(where: str) -> None:
+def test_link_survives_a_spurious_cancellation_from_the_library(where: str) -> None:
     steps = []
 
     async def step(name: str) -> None:
         steps.append(name)
         if name == where and steps.count(name) == 1:
-            raise asyncio.CancelledError  # as by waiting for a request that it has given up
+            raise asyncio.CancelledError  # as when it awaits a request that it has cancelled
 
     @asynccontextmanager
     async def connect() -> AsyncIterator[None]:

@@ -1,4 +1,4 @@
-"""Devices that are read with a library: their periods, what a slow or a silent one does, and a full disk."""
+"""Polling with a library: scan periods, slow and unresponsive devices, and a full disk."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ S = 10**9
 
 
 class Rig:
-    """Two devices: `a` is read each second and every ten minutes, `b` each second."""
+    """Two devices: `a` is read every second and every ten minutes, `b` every second."""
 
     def __init__(self) -> None:
         self.shown = Shown()
@@ -48,7 +48,7 @@ class Rig:
         return self.polling.report(LocalLink("here"))
 
     def device(self, name: str) -> DeviceReport:
-        return next(one for one in self.report().devices if one.name == name)
+        return next(device for device in self.report().devices if device.name == name)
 
 
 def driven(script: Callable[[Rig], Awaitable[None]]) -> None:
@@ -75,7 +75,7 @@ def test_each_layout_has_its_period_and_its_reason() -> None:
     driven(script)
 
 
-def test_a_slow_device_holds_up_no_other() -> None:
+def test_slow_device_does_not_delay_others() -> None:
     async def script(rig: Rig) -> None:
         rig.takes_s["a"] = 4.5
         await asyncio.sleep(100.5)
@@ -87,7 +87,7 @@ def test_a_slow_device_holds_up_no_other() -> None:
     driven(script)
 
 
-def test_a_silent_device_is_bad_as_a_whole_asked_less_often_and_back_as_a_whole() -> None:
+def test_unresponsive_device_goes_bad_is_polled_less_often_and_recovers() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10.5)
         rig.silent.add("a")
@@ -97,9 +97,9 @@ def test_a_silent_device_is_bad_as_a_whole_asked_less_often_and_back_as_a_whole(
         await asyncio.sleep(2)
         assert rig.shown.points["a/slow"] == (None, "bad/comm-lost")
         assert (rig.device("a").state, rig.device("a").reason) == ("demoted", "no answer")
-        asked = rig.asked["a/fast"]
+        reads = rig.asked["a/fast"]
         await asyncio.sleep(300)
-        assert 9 <= rig.asked["a/fast"] - asked <= 11
+        assert 9 <= rig.asked["a/fast"] - reads <= 11
         assert len(rig.shown.of("slow")) == 2, "a loss is told once"
         rig.silent.clear()
         await asyncio.sleep(31)
@@ -109,13 +109,13 @@ def test_a_silent_device_is_bad_as_a_whole_asked_less_often_and_back_as_a_whole(
     driven(script)
 
 
-def test_while_storage_takes_nothing_nothing_is_put() -> None:
+def test_nothing_is_put_while_storage_is_blocked() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
         count = len(rig.shown.batches)
         rig.takes_s["b"] = 0.4
         await asyncio.sleep(0.6)
-        rig.shown.blocked = True  # while `b` is asked
+        rig.shown.blocked = True  # while `b` is being read
         await asyncio.sleep(60)
         assert len(rig.shown.batches) <= count + 2
         assert rig.report().paused_scans > 100
@@ -126,7 +126,7 @@ def test_while_storage_takes_nothing_nothing_is_put() -> None:
     driven(script)
 
 
-def test_one_device_is_asked_at_once_where_somebody_wants_to_know() -> None:
+def test_read_now_polls_one_device_immediately() -> None:
     async def script(rig: Rig) -> None:
         rig.silent |= {"a", "b"}
         await asyncio.sleep(100.5)

@@ -1,4 +1,6 @@
-"""Between devices and the journal: acknowledged once on disk, held back while it takes nothing, lost once."""
+"""Between devices and the journal: acknowledging after commit, buffering while blocked, reporting a loss
+once.
+"""
 
 from __future__ import annotations
 
@@ -28,68 +30,68 @@ class Clock:
         return True
 
 
-def test_only_what_is_on_disk_is_acknowledged_and_in_order() -> None:
-    told: list[Sequence[int]] = []
-    acknowledger: CommitAcknowledger[int] = CommitAcknowledger(told.append)
+def test_only_committed_batches_are_acknowledged_in_order() -> None:
+    acknowledged: list[Sequence[int]] = []
+    acknowledger: CommitAcknowledger[int] = CommitAcknowledger(acknowledged.append)
     first, second, third = Paper(), Paper(), Paper()
     acknowledger.enter(1, [first, second])
     acknowledger.enter(2, [third])
     acknowledger.enter(3, [])
     third.commit()
     first.commit()
-    assert told == []
+    assert acknowledged == []
     assert len(acknowledger) == 3
     second.commit()
-    assert told == [[1, 2, 3]]
+    assert acknowledged == [[1, 2, 3]]
     acknowledger.enter(4, [second])
-    assert told == [[1, 2, 3], [4]], "it was on disk already"
+    assert acknowledged == [[1, 2, 3], [4]], "it was on disk already"
     last = Paper()
     acknowledger.enter(5, [last])
     acknowledger.is_closed = True
     last.commit()
-    assert (len(told), len(acknowledger)) == (2, 0), "nobody is there who could be told"
+    assert (len(acknowledged), len(acknowledger)) == (2, 0), "nobody is there who could be told"
 
 
-def test_what_comes_while_storage_takes_nothing_waits_in_order(caplog: pytest.LogCaptureFixture) -> None:
+def test_events_are_buffered_in_order_while_storage_is_blocked(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     sink = Shown()
-    held: HeldBack[int] = HeldBack("line", sink, most=3)
-    assert not held.must_wait()
+    buffer: HeldBack[int] = HeldBack("line", sink, most=3)
+    assert not buffer.must_wait()
     sink.blocked = True
-    assert held.must_wait()
-    assert held.add([1, 2], 0)
-    assert not held.add([3, 4, 5], 10)
-    assert (len(held), held.dropped, held.deadline_ns) == (3, 2, LOOK_NS)
+    assert buffer.must_wait()
+    assert buffer.add([1, 2], 0)
+    assert not buffer.add([3, 4, 5], 10)
+    assert (len(buffer), buffer.dropped, buffer.deadline_ns) == (3, 2, LOOK_NS)
     sink.blocked = False
-    assert held.must_wait(), "what waits goes first"
-    assert not held.is_due(LOOK_NS - 1)
-    assert held.is_due(LOOK_NS)
-    assert not held.is_due(LOOK_NS), "once"
-    held.keep(lambda one: one != 2)
-    assert held.take() == [1, 3]
-    assert not held.must_wait()
+    assert buffer.must_wait(), "buffered items go first"
+    assert not buffer.is_due(LOOK_NS - 1)
+    assert buffer.is_due(LOOK_NS)
+    assert not buffer.is_due(LOOK_NS), "once"
+    buffer.keep(lambda item: item != 2)
+    assert buffer.take() == [1, 3]
+    assert not buffer.must_wait()
     for _ in range(2):
-        held.tell_behind(3 * S)
+        buffer.tell_behind(3 * S)
     for _ in range(2):
-        held.tell_followed()
+        buffer.tell_followed()
     assert [record.message for record in caplog.records] == [
-        "the journal does not follow: devices keep their events until it does",
-        "the journal follows again",
+        "the journal is lagging: devices keep their events until it catches up",
+        "the journal has caught up",
     ]
 
 
-def test_a_loss_is_shown_once_and_only_when_nothing_was_heard() -> None:
+def test_loss_is_reported_once_and_only_if_nothing_was_received() -> None:
     sink = Shown()
     lost = LostValues(sink, Clock())
-    here, gone = (
+    alive, dead = (
         EventBatcher(Layout(device=name, scan="", points=[Point(device=name, tag="t", type=ValueType.INT)]))
         for name in ("here", "gone")
     )
-    for device in (here, gone):
+    for device in (alive, dead):
         lost.expect(device, 2 * S)
-    lost.expect(gone, 3 * S)
+    lost.expect(dead, 3 * S)
     assert lost.deadline_ns == 2 * S, "the first time stays"
-    lost.heard(here)
+    lost.heard(alive)
     assert not lost.on_deadline(S)
     sink.blocked = True
     assert not lost.on_deadline(2 * S)
@@ -98,9 +100,9 @@ def test_a_loss_is_shown_once_and_only_when_nothing_was_heard() -> None:
     assert lost.on_deadline(2 * S + LOOK_NS)
     assert sink.points == {"gone/t": (None, "bad/comm-lost")}
     assert lost.deadline_ns is None
-    lost.expect(gone, 4 * S)
+    lost.expect(dead, 4 * S)
     assert lost.deadline_ns is None, "it was told"
-    lost.heard(gone)
-    lost.expect(gone, 5 * S)
+    lost.heard(dead)
+    lost.expect(dead, 5 * S)
     assert lost.on_deadline(5 * S)
     assert len(sink.batches) == 2

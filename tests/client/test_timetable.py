@@ -1,4 +1,4 @@
-"""When a device is to be asked for what, and what is logged of frames that nobody understands."""
+"""Scheduling of device requests, and logging of frames that cannot be parsed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ S = 10**9
 
 
 class Clock:
-    """Its monotonic time is 100 s behind the wall's."""
+    """A clock whose monotonic time is 100 s behind its wall time."""
 
     def __init__(self) -> None:
         self.now_ns = 0
@@ -30,7 +30,7 @@ class Clock:
         return True
 
 
-def test_what_has_a_period_keeps_its_step() -> None:
+def test_periodic_entries_keep_their_schedule() -> None:
     times = Timetable(Clock())
     times.repeat("values", 10 * S, 0)
     times.repeat("values", 99 * S, 0)
@@ -47,7 +47,7 @@ def test_what_has_a_period_keeps_its_step() -> None:
     assert times.next_ns() == 7 * S
 
 
-def test_the_sooner_of_two_times_or_the_later_word() -> None:
+def test_set_by_keeps_the_earlier_time_and_set_overrides_it() -> None:
     times = Timetable(Clock())
     times.set_by("all", 9 * S)
     times.set_by("all", 20 * S)
@@ -57,7 +57,7 @@ def test_the_sooner_of_two_times_or_the_later_word() -> None:
     assert "all" in times
 
 
-def test_by_the_clock_on_the_wall() -> None:
+def test_period_can_be_aligned_to_the_wall_clock() -> None:
     clock = Clock()
     times = Timetable(clock)
     times.repeat("counters", 60 * S, 0, by_clock=True)
@@ -67,32 +67,32 @@ def test_by_the_clock_on_the_wall() -> None:
     assert times.next_ns() == 80 * S
 
 
-def test_frames_that_nobody_understands_fill_no_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_unparsable_frames_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
     clock = Clock()
-    said = NotUnderstood(logging.getLogger("test"), clock=clock, link="line")
+    log = NotUnderstood(logging.getLogger("test"), clock=clock, link="line")
     for number in range(50):
-        said.tell("too short", bytes([number]), {"device": "rtu"})
+        log.tell("too short", bytes([number]), {"device": "rtu"})
     assert len(caplog.records) == LINES_MAX
     first, last = caplog.records[0], caplog.records[-1]
     facts = {"link": "line", "device": "rtu", "reason": "too short", "octets": "00", "count": 1}
     assert facts.items() <= vars(first).items()
-    assert vars(last)["next"] == "further ones are only counted for some minutes"
+    assert vars(last)["next"] == "further errors are only counted for a few minutes"
     clock.now_ns = SPAN_NS
-    said.tell("too short", bytes(300), is_lost=False)
+    log.tell("too short", bytes(300), is_lost=False)
     assert vars(caplog.records[-1])["octets"].endswith("00 and 44 more")
-    assert caplog.records[-1].message == "a frame cannot be understood: the rest of it counts"
+    assert caplog.records[-1].message == "cannot parse frame: the rest of it is used"
     for kind in (200, 200, 201):
-        said.tell("unknown type", b"", once=kind)
-    assert (len(caplog.records), said.count) == (LINES_MAX + 3, 54)
+        log.tell("unknown type", b"", once=kind)
+    assert (len(caplog.records), log.count) == (LINES_MAX + 3, 54)
 
 
-def test_addresses_are_named_as_ranges() -> None:
+def test_addresses_are_formatted_as_ranges() -> None:
     assert [*ranges_of([3, 1, 2, 9])] == [(1, 3), (9, 9)]
     assert ranges_in_words({7, 1001, 1002}) == "7, 1001-1002"
     assert ranges_in_words(range(0, 100, 2)).endswith("38 and 30 more")
 
 
-def test_points_without_a_tag_are_named_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_unmapped_points_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
     unmapped = UnmappedPoints("rtu")
     unmapped.tell()
@@ -106,4 +106,4 @@ def test_points_without_a_tag_are_named_once(caplog: pytest.LogCaptureFixture) -
     assert [vars(record)["addresses"] for record in caplog.records] == ["ai:7-8; bi:3, 7", "ai:9"]
     assert (unmapped.count, unmapped.is_new) == (7, False)
     unmapped.note(range(NAMED_MAX))
-    assert not unmapped.is_new, "more than anybody reads"
+    assert not unmapped.is_new, "too many to list"

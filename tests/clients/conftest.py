@@ -1,4 +1,4 @@
-"""A gateway with a device and the storage platform, for all tests here."""
+"""A gateway with a device and the storage platform, shared by all tests in this package."""
 
 from __future__ import annotations
 

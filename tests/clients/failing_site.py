@@ -1,4 +1,4 @@
-"""Three gateways of which one after the other is killed or stands still, while a program works."""
+"""Three gateways that are killed or frozen in turn while a program uses them."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ ROUNDS = 6
 
 
 class Site:
-    """Three gateways with their platforms, at addresses that stay."""
+    """Three gateways and their storage platforms, at fixed addresses."""
 
     def __init__(self, folder: Path, **storage: Any) -> None:
-        """`storage`: more of this section."""
+        """Start the site. `storage` holds additional keys for the `storage` section."""
         ports = {number: free_port() for number in (1, 2, 3)}
         self.addresses = [f"127.0.0.1:{port}" for port in ports.values()]
         self.members = Members(
@@ -35,18 +35,18 @@ class Site:
             platform.start()
 
     def kill(self, number: int) -> None:
-        """The gateway and its platform, as by a power cut of one machine."""
+        """Kill a gateway and its platform, like a power cut on one machine."""
         self.platforms[number].kill()
         self.members.gateways[number].kill()
 
     def start(self, number: int) -> None:
-        """Until it takes part again."""
+        """Start a gateway and its platform, and wait until it has rejoined the cluster."""
         self.members.gateways[number].start()
         self.members.leader()
         self.platforms[number].start()
 
     def hold(self, number: int, *, how: signal.Signals) -> None:
-        """SIGSTOP or SIGCONT to both."""
+        """Send SIGSTOP or SIGCONT to a gateway and its platform."""
         for process in (self.members.gateways[number].process, self.platforms[number].process):
             assert process is not None
             process.send_signal(how)
@@ -57,17 +57,17 @@ class Site:
 
 
 def run_conformance(site: Site, runner: Sequence[str | Path], output: Path) -> None:
-    """The list, several times. The program must not notice that gateways fail."""
+    """Run the conformance cases several times while gateways fail. The program must not be affected."""
     options = [*credentials(site.platforms[1]), "--rounds", str(ROUNDS), "--list", CONFORMANCE / "cases.json"]
     with output.open("wb") as file:
         command = [*map(str, [*runner, *options, *site.addresses])]
         process = subprocess.Popen(command, stdout=file, stderr=file, env=environment())
 
     def await_cases(count: int) -> None:
-        """Or the end."""
-        wanted = len(results(output.read_text())) + count
+        """Wait for `count` more cases, or for the runner to exit."""
+        target = len(results(output.read_text())) + count
         until(
-            lambda: process.poll() is not None or len(results(output.read_text())) >= wanted,
+            lambda: process.poll() is not None or len(results(output.read_text())) >= target,
             lambda: f"{count} more cases: {output.read_text()[-3000:]}",
             within_s=90,
         )
@@ -86,8 +86,8 @@ def run_conformance(site: Site, runner: Sequence[str | Path], output: Path) -> N
             site.hold(number, how=signal.SIGSTOP)
             await_cases(3)
             site.hold(number, how=signal.SIGCONT)
-    found = results(output.read_text())
-    assert not [one for one in found if one["fault"]], output.read_text()
+    outcomes = results(output.read_text())
+    assert not [outcome for outcome in outcomes if outcome["fault"]], output.read_text()
     assert process.returncode == 0, output.read_text()
-    assert [one["case"] for one in found] == CASES * ROUNDS, output.read_text()
+    assert [outcome["case"] for outcome in outcomes] == CASES * ROUNDS, output.read_text()
     assert failures >= 3, "the list was over before enough gateways failed"

@@ -1,4 +1,4 @@
-"""Runs clients/conformance/faults.json: causes the faults that a runner requests, and checks its times."""
+"""Runs clients/conformance/faults.json: injects the faults that a runner requests, and checks its timing."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ FAULTS: Final = CONFORMANCE / "faults.json"
 
 
 class SlowLine(Line):
-    """A line that can pass a limited number of bytes per second in each direction."""
+    """A proxy that can limit the bytes per second in each direction."""
 
-    bytes_per_s = 0.0  # no limit
+    bytes_per_s = 0.0  # 0 means no limit
 
     async def _copy(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_affected: bool
@@ -41,15 +41,13 @@ class SlowLine(Line):
             writer.close()
 
 
-def run_cases(
-    command: Sequence[str | Path], cases: Path, carry_out: Callable[[dict[str, Any]], None]
-) -> None:
-    """Run a list with a runner, and assert that every case passes."""
-    found: list[dict[str, Any]] = []
+def run_cases(command: Sequence[str | Path], cases: Path, inject: Callable[[dict[str, Any]], None]) -> None:
+    """Run a list of cases with a runner, and assert that every case passes."""
+    outcomes: list[dict[str, Any]] = []
     late: list[str] = []
-    words = [*map(str, command)]
+    arguments = [*map(str, command)]
     with subprocess.Popen(
-        words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment(), text=True
+        arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment(), text=True
     ) as process:
         assert process.stdin is not None
         assert process.stdout is not None
@@ -60,27 +58,27 @@ def run_cases(
             for line in process.stdout:
                 message = json.loads(line)
                 if "request" not in message:
-                    found.append({**message, "fault": message["fault"] or ", ".join(late)})
+                    outcomes.append({**message, "fault": message["fault"] or ", ".join(late)})
                     late.clear()
                     continue
                 elapsed_s, limit_s = time.monotonic() - since_s, message["request"].get("elapsed_max_s")
                 if limit_s is not None and elapsed_s > limit_s and elapsed_s > limit_s * slowness():
                     late.append(f"took {elapsed_s:.1f} s, expected at most {limit_s} s")
-                carry_out(message["request"])
+                inject(message["request"])
                 since_s = time.monotonic()
                 print(file=process.stdin, flush=True)
         finally:
             watchdog.cancel()
             process.kill()
-    failed = [result for result in found if result["fault"]]
+    failed = [result for result in outcomes if result["fault"]]
     assert not failed, failed
-    assert [result["case"] for result in found] == [
+    assert [result["case"] for result in outcomes] == [
         case["name"] for case in json.loads(cases.read_text())["cases"]
     ]
 
 
 def run_faults(storage: Storage, runner: Sequence[str | Path]) -> None:
-    """Run the list through three proxies in front of one gateway."""
+    """Run the fault cases through three proxies in front of one gateway."""
     background = Background()
     lines = [SlowLine(int(storage.address.rpartition(":")[2])) for _ in range(3)]
 
@@ -89,7 +87,7 @@ def run_faults(storage: Storage, runner: Sequence[str | Path]) -> None:
             path for path in storage.gateway.state.rglob("*") if "objects" in path.parts and path.is_file()
         }
 
-    def carry_out(request: dict[str, Any]) -> None:
+    def inject(request: dict[str, Any]) -> None:
         for number, line in enumerate(lines if "freeze" in request else ()):
             line.bytes_per_s = request.get("bytes_per_s", 0)
             if number in request["freeze"]:
@@ -105,7 +103,7 @@ def run_faults(storage: Storage, runner: Sequence[str | Path]) -> None:
         for line in lines:
             background.call(line.repair())
         addresses = [f"127.0.0.1:{line.port}" for line in lines]
-        run_cases([*runner, *credentials(storage), "--list", FAULTS, *addresses], FAULTS, carry_out)
+        run_cases([*runner, *credentials(storage), "--list", FAULTS, *addresses], FAULTS, inject)
     finally:
         for line in lines:
             background.call(line.close())

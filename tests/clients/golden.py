@@ -1,7 +1,7 @@
-"""Golden messages: what each is, as JSON, and the bytes that every SDK reads and writes.
+"""Golden messages: each one as JSON, and as the bytes that every SDK must read and write.
 
-`python -m tests.clients.golden` after a change of `MESSAGES` writes proto/golden/messages.json, with a codec
-that is none of ours.
+After changing `MESSAGES`, run `python -m tests.clients.golden`. It writes proto/golden/messages.json with a
+third-party codec.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ FILE: Final = Path(__file__).parents[2] / "proto/golden/messages.json"
 EXTENSIONS: Final = {"StorageAddress": 1, "ObjectIdentity": 2}
 LONG = "Ü" * 150  # 300 bytes
 
-# Name, module, type, fields as protobuf's JSON
+# Name, module, type, and fields in protobuf's JSON format
 MESSAGES: Final[list[tuple[str, str, str, dict[str, Any]]]] = [
     ("nothing is set", "entry", "Entry", {}),
     ("where something lies", "entry", "StorageAddress", {"key": "recipes/7", "revision": "42"}),
@@ -72,42 +72,42 @@ MESSAGES: Final[list[tuple[str, str, str, dict[str, Any]]]] = [
 
 
 def module_of(name: str) -> Any:
-    """Of the Python SDK."""
+    """Import a generated module of the Python SDK."""
     return importlib.import_module(f"edge_gateway.generated.{name}_pb2")
 
 
 def plain(message: Message) -> Any:
-    """As a library that knows nothing of the schema has it."""
-    found: dict[int, Any] = {}
+    """Convert a message to the plain values that a schema-less MessagePack library works with."""
+    fields: dict[int, Any] = {}
     for field, value in message.ListFields():
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
-            found[field.number] = {key: plain(value[key]) for key in sorted(value)}
+            fields[field.number] = {key: plain(value[key]) for key in sorted(value)}
         elif field.is_repeated:
-            found[field.number] = [plain(one) if isinstance(one, Message) else one for one in value]
+            fields[field.number] = [plain(item) if isinstance(item, Message) else item for item in value]
         else:
-            found[field.number] = plain(value) if isinstance(value, Message) else value
+            fields[field.number] = plain(value) if isinstance(value, Message) else value
     code = EXTENSIONS.get(message.DESCRIPTOR.name)
-    return found if code is None else msgpack.ExtType(code, msgpack.packb(found))
+    return fields if code is None else msgpack.ExtType(code, msgpack.packb(fields))
 
 
 def main() -> None:
-    """Write the file."""
-    found = []
+    """Write proto/golden/messages.json."""
+    entries = []
     for name, module, kind, fields in MESSAGES:
         message = json_format.ParseDict(fields, getattr(module_of(module), kind)())
         packed = plain(message)
-        one = {
+        entry = {
             "name": name,
             "type": f"edgegateway.v1.{kind}",
             "json": fields,
             "protobuf": message.SerializeToString(deterministic=True).hex(),
             "message_pack": msgpack.packb(packed).hex(),
         }
-        if isinstance(packed, dict):  # other bytes that say the same
+        if isinstance(packed, dict):  # add a different encoding of the same message
             more = dict(reversed([*packed.items(), (9999, {"of": ["tomorrow"]}), (8, packed.get(8))]))
-            one["also"] = msgpack.packb(more).hex()
-        found.append(one)
-    FILE.write_text(json.dumps(found, indent=1, ensure_ascii=False) + "\n")
+            entry["also"] = msgpack.packb(more).hex()
+        entries.append(entry)
+    FILE.write_text(json.dumps(entries, indent=1, ensure_ascii=False) + "\n")
 
 
 if __name__ == "__main__":

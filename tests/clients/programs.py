@@ -1,4 +1,4 @@
-"""Programs in the languages of the SDKs, run as users run them."""
+"""Builds and runs programs in the SDKs' languages, as users would."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ CLIENTS: Final = ROOT / "clients"
 
 
 def environment() -> dict[str, str]:
-    """With the Python SDK installed."""
+    """Return an environment in which the Python SDK can be imported."""
     return {**os.environ, "PYTHONPATH": str(CLIENTS / "python")}
 
 
 def node() -> str:
-    """Node.js; skips the test where it is missing, or what the JavaScript SDK needs."""
-    found = shutil.which("node")
-    if found is None or not (CLIENTS / "javascript/node_modules").exists():
+    """Return the path of Node.js. Skip the test if it or the JavaScript SDK's dependencies are missing."""
+    path = shutil.which("node")
+    if path is None or not (CLIENTS / "javascript/node_modules").exists():
         assert not in_ci(), "run script/setup --test"
         pytest.skip("node, or node_modules in clients/javascript, is missing: script/setup --test")
-    return found
+    return path
 
 
 def run(*command: str | Path, cwd: Path | None = None, within_s: float = 60) -> str:
-    """What it said. It has to end well."""
-    done = subprocess.run(  # noqa: PLW1510 - its output is worth more
+    """Run a command, assert that it succeeds, and return its output."""
+    done = subprocess.run(  # noqa: PLW1510 - the assertion below shows the output
         [*map(str, command)],
         env=environment(),
         cwd=cwd,
@@ -49,13 +49,13 @@ def run(*command: str | Path, cwd: Path | None = None, within_s: float = 60) -> 
 
 
 def build(*command: str | Path, cwd: Path) -> str:
-    """What a compiler said. Its first run fetches and compiles all that the SDK needs."""
+    """Run a compiler and return its output. The first run fetches and compiles the SDK's dependencies."""
     assert shutil.which(str(command[0])), f"{command[0]} is missing: these tests need it"
     return run(*command, cwd=cwd, within_s=900)
 
 
 def go_program(code: str, folder: Path) -> Path:
-    """It, compiled in a module of its own, as the README says."""
+    """Compile Go code in a new module, as the README describes, and return the executable."""
     (folder / "main.go").write_text(code)
     build("go", "mod", "init", "first", cwd=folder)
     replace = f"-replace=edgegateway={CLIENTS / 'go'}"
@@ -65,16 +65,16 @@ def go_program(code: str, folder: Path) -> Path:
     return folder / "first"
 
 
-def cargo(*words: str | Path, cwd: Path = CLIENTS / "rust") -> Path:
-    """Run it, and return the folder of what it built, which all tests share."""
+def cargo(*arguments: str | Path, cwd: Path = CLIENTS / "rust") -> Path:
+    """Run cargo and return its output folder, which all tests share."""
     assert shutil.which("cargo"), "cargo is missing: these tests need it"
     target = Path(os.environ.get("CARGO_TARGET_DIR", CLIENTS / "rust/target"))
-    run("cargo", *words, "--quiet", "--target-dir", target, cwd=cwd, within_s=1800)
+    run("cargo", *arguments, "--quiet", "--target-dir", target, cwd=cwd, within_s=1800)
     return target / "debug"
 
 
 def rust_program(code: str, folder: Path) -> Path:
-    """It, compiled with the SDK as a dependency."""
+    """Compile Rust code with the SDK as a dependency, and return the executable."""
     (folder / "src").mkdir()
     (folder / "src/main.rs").write_text(code)
     (folder / "Cargo.toml").write_text(f"""\
@@ -91,7 +91,7 @@ def rust_program(code: str, folder: Path) -> Path:
 
 
 def first_code(language: str, storage: Storage) -> str:
-    """The first program of the README, for this gateway."""
+    """Return the first example of the SDK's README, adapted to this gateway."""
     text = (CLIENTS / language / "README.md").read_text()
     (code, *_) = re.findall(r"^```(?:python|js|go|rust|c)\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     name, secret = storage.credentials()
@@ -100,7 +100,7 @@ def first_code(language: str, storage: Storage) -> str:
 
 
 def first_program(language: str, storage: Storage, folder: Path) -> list[str | Path]:
-    """It, as a command."""
+    """Return a command that runs the first example of the SDK's README."""
     code = first_code(language, storage)
     if language == "python":
         return [sys.executable, "-c", code]

@@ -33,7 +33,7 @@ LANGUAGES: Final = (
 
 
 def runner(language: str, folder: Path) -> list[str | Path]:
-    """As a command. `folder`: for what has to be compiled."""
+    """Return the command of a language's conformance runner. Compiled files go in `folder`."""
     if language == "python":
         return [sys.executable, CONFORMANCE / "run.py"]
     if language == "javascript":
@@ -45,13 +45,13 @@ def runner(language: str, folder: Path) -> list[str | Path]:
 
 
 def credentials(storage: Storage) -> list[str]:
-    """Options of a runner."""
+    """Return the runner's options for logging in."""
     name, secret = storage.credentials()
     return ["--application", name, "--secret", secret]
 
 
 def results(output: str) -> list[dict[str, Any]]:
-    """What a runner said of each case."""
+    """Parse the result of each case from a runner's output."""
     return [json.loads(line) for line in output.splitlines() if line.startswith("{")]
 
 
@@ -59,16 +59,19 @@ MIB = 1 << 20
 
 
 class Losing(LocalJudge):
-    """Loses answers. `lose["Write"] = {1}`: the first answer to a Write; `answers`: how many there were."""
+    """Drops responses: `lose["Write"] = {1}` drops the first response to a Write.
+
+    `answers` counts the responses.
+    """
 
     def __init__(self) -> None:
         super().__init__()
         self.lose: dict[str, set[int]] = {}
         self.answers: Counter[str] = Counter()
         self.reason = REASON_UNKNOWN
-        self.takes_s = 0.0  # until the caller hears of the loss
+        self.takes_s = 0.0  # delay before the caller gets the error
 
-    def readmit(self, method: str, request: Any, application: object, answer: Any) -> float:
+    def readmit(self, method: str, request: Any, application: object, response: Any) -> float:
         name = method.rpartition("/")[2]
         self.answers[name] += 1
         if self.answers[name] in self.lose.get(name, ()):
@@ -77,8 +80,8 @@ class Losing(LocalJudge):
         return 0.0
 
 
-def client_of(*there: Any, **options: Any) -> eg.AsyncClient:
-    return eg.AsyncClient(*[f"127.0.0.1:{member.port}" for member in there], **options)
+def client_of(*members: Any, **options: Any) -> eg.AsyncClient:
+    return eg.AsyncClient(*[f"127.0.0.1:{member.port}" for member in members], **options)
 
 
 def etcd_section(etcd: EtcdMembers) -> dict[str, Any]:

@@ -31,7 +31,7 @@ def library() -> Path:
     return cargo("build", cwd=FOLDER) / "libedge_gateway_c.so"
 
 
-def test_the_header_has_what_the_library_has(library: Path) -> None:
+def test_header_declares_exactly_the_exported_symbols(library: Path) -> None:
     header = re.sub(r"/\*.*?\*/", "", (FOLDER / "edge_gateway.h").read_text(), flags=re.DOTALL)
     declared = set(re.findall(r"\b(eg_\w+)\(", header))
     symbols = run("nm", "--dynamic", "--defined-only", library)
@@ -39,7 +39,7 @@ def test_the_header_has_what_the_library_has(library: Path) -> None:
 
 
 def compiled(source: Path, library: Path, folder: Path) -> Path:
-    """As the README says."""
+    """Compile a C program as the README describes."""
     flags: list[str | Path] = [
         "-Wall",
         "-Wextra",
@@ -54,17 +54,17 @@ def compiled(source: Path, library: Path, folder: Path) -> Path:
     return folder / source.stem
 
 
-def test_the_first_program_of_the_manual_runs(storage: Storage, library: Path, tmp_path: Path) -> None:
+def test_first_readme_example_runs(storage: Storage, library: Path, tmp_path: Path) -> None:
     (tmp_path / "first.c").write_text(first_code("c", storage))
-    said = run(compiled(tmp_path / "first.c", library, tmp_path))
-    assert json.loads(said)["value"] == "speed=42"
+    output = run(compiled(tmp_path / "first.c", library, tmp_path))
+    assert json.loads(output)["value"] == "speed=42"
 
 
-def test_the_manual_names_every_call(storage: Storage, library: Path) -> None:
+def test_readme_lists_every_call(storage: Storage, library: Path) -> None:
     client = edge_gateway_c.Client(str(library), addresses=[storage.address])
-    with client, pytest.raises(edge_gateway_c.Error) as wrong:
+    with client, pytest.raises(edge_gateway_c.Error) as raised:
         client.call("nothing")
-    names = re.findall(r"`(\w+)`", str(wrong.value).partition("expected")[2])
+    names = re.findall(r"`(\w+)`", str(raised.value).partition("expected")[2])
     table = re.findall(r"^\| (`.*?) \|", (FOLDER / "README.md").read_text(), re.MULTILINE)
     assert sorted(names) == sorted(re.findall(r"`(\w+)`", " ".join(table)))
 
@@ -76,13 +76,13 @@ def test_the_example_runs(storage: Storage, library: Path, tmp_path: Path) -> No
     value, listed, missing = run(example, json.dumps(options)).splitlines()
     assert value == "speed=42"
     assert json.loads(listed)[0]["key"] == "recipes/7"
-    assert json.loads(missing)["text"] == "there is no key recipes/8"
-    wrong = subprocess.run([example, '{"addresses": ["http://a"]}'], check=False)
-    assert wrong.returncode == 2
+    assert json.loads(missing)["text"] == "key recipes/8 not found"
+    invalid = subprocess.run([example, '{"addresses": ["http://a"]}'], check=False)
+    assert invalid.returncode == 2
 
 
-def test_a_gateway_that_closes_the_connection_does_not_end_the_program(library: Path, tmp_path: Path) -> None:
-    """As SIGPIPE would."""
+def test_closed_connection_does_not_kill_the_program(library: Path, tmp_path: Path) -> None:
+    """SIGPIPE would kill it."""
     example = compiled(FOLDER / "example.c", library, tmp_path)
     with socketserver.TCPServer(("127.0.0.1", 0), socketserver.BaseRequestHandler) as closing:
         threading.Thread(target=closing.serve_forever).start()
@@ -95,7 +95,7 @@ def test_a_gateway_that_closes_the_connection_does_not_end_the_program(library: 
 
 
 @pytest.mark.parametrize("number", [123456789.12345679, 2**63 - 1, -(2**63), 1e20, 5e-324, 0.1 + 0.2])
-def test_a_label_keeps_its_number(storage: Storage, library: Path, number: float) -> None:
+def test_numeric_label_round_trips_exactly(storage: Storage, library: Path, number: float) -> None:
     name, secret = storage.credentials()
     labels = {"serial": number, "text": '\\" 18446744073709551616 \\'}
     with edge_gateway_c.Client(
@@ -106,7 +106,7 @@ def test_a_label_keeps_its_number(storage: Storage, library: Path, number: float
 
 
 @pytest.mark.parametrize("number", [2**63, 2**64 - 1, 2**64, -(2**63) - 1, 10**30])
-def test_an_integer_that_would_be_rounded_is_refused(storage: Storage, library: Path, number: int) -> None:
+def test_integer_that_would_be_rounded_is_rejected(storage: Storage, library: Path, number: int) -> None:
     calls: dict[str, dict[str, object]] = {
         "write": {"key": "a", "value": "", "labels": {"serial": number}},
         "transact": {"conditions": [], "then": [{"key": "a", "value": "", "labels": {"serial": number}}]},
@@ -115,13 +115,13 @@ def test_an_integer_that_would_be_rounded_is_refused(storage: Storage, library: 
     }
     with edge_gateway_c.Client(str(library), addresses=[storage.address]) as client:
         for name, arguments in calls.items():
-            with pytest.raises(edge_gateway_c.Error) as refused:
+            with pytest.raises(edge_gateway_c.Error) as raised:
                 client.call(name, **arguments)
-            assert (refused.value.status, refused.value.found) == ("invalid", str(number))
+            assert (raised.value.status, raised.value.found) == ("invalid", str(number))
 
 
 def runner(language: str, library: Path, folder: Path) -> list[str | Path]:
-    """As a command."""
+    """Return the command of a binding's conformance runner."""
     if language == "python":
         return [sys.executable, FOLDER / "python/conformance.py", "--library", library]
     if language == "javascript":
@@ -133,13 +133,13 @@ def runner(language: str, library: Path, folder: Path) -> list[str | Path]:
 
 
 @pytest.mark.parametrize("language", ["python", "javascript", "go"])
-def test_bindings_do_what_the_cases_say(
+def test_bindings_pass_the_conformance_cases(
     storage: Storage, library: Path, language: str, tmp_path: Path
 ) -> None:
     command = [*runner(language, library, tmp_path), *credentials(storage)]
-    found = results(run(*command, "--list", CONFORMANCE / "cases.json", storage.address))
-    found += results(run(*command, "--list", CONFORMANCE / "tags.json", storage.address))
-    assert found == [{"case": name, "fault": ""} for name in (*CASES, *TAGS)]
+    outcomes = results(run(*command, "--list", CONFORMANCE / "cases.json", storage.address))
+    outcomes += results(run(*command, "--list", CONFORMANCE / "tags.json", storage.address))
+    assert outcomes == [{"case": name, "fault": ""} for name in (*CASES, *TAGS)]
 
 
 @pytest.mark.parametrize("language", ["python", "javascript", "go"])
@@ -150,7 +150,7 @@ def test_bindings_keep_their_leases_and_timeouts(
 
 
 @pytest.mark.parametrize("language", ["python", "javascript", "go"])
-def test_bindings_do_not_notice_that_gateways_fail(
+def test_bindings_are_unaffected_by_gateway_failures(
     failing_site: Site, library: Path, language: str, tmp_path: Path
 ) -> None:
     run_conformance(failing_site, runner(language, library, tmp_path), tmp_path / "output")

@@ -162,7 +162,7 @@ async def output(program: Path, case: str, port: int, timeout_s: float = 60) -> 
 
 
 @in_loop
-async def test_impossible_requests_are_refused_without_a_gateway(program: Path) -> None:
+async def test_oversized_requests_are_rejected_without_a_gateway(program: Path) -> None:
     fields = await output(program, "refused", dead_port(), 0.2)
     assert fields == ["writes[1].value", "otherwise[1].write.value", "request"]
 
@@ -200,7 +200,7 @@ async def test_a_watch_that_only_opens_times_out(
     program: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def without_store(*_: object, **__: object) -> Any:
-        raise Failure(REASON_UNAVAILABLE, "this member has heard nothing of the store")
+        raise Failure(REASON_UNAVAILABLE, "this member has had no contact with the store")
 
     async with members(tmp_path) as (member,):
         monkeypatch.setattr(member.copy, "subscribe", without_store)
@@ -217,26 +217,26 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
 
         is_written = False
 
-        def readmit(self, method: str, request: Any, application: object, answer: Any) -> float:
+        def readmit(self, method: str, request: Any, application: object, response: Any) -> float:
             if method.endswith("/List") and request.page_token and not self.is_written:
                 stalled.set()
                 raise Failure(REASON_UNAVAILABLE, "not yet")
             return 0.0
 
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
-    stalled, judge = asyncio.Event(), Stalling()
-    async with members(tmp_path, judge=judge) as (member,), client_of(member) as client:
+    stalled, stalling = asyncio.Event(), Stalling()
+    async with members(tmp_path, judge=stalling) as (member,), client_of(member) as client:
         for key in ("a/1", "a/2"):
             await client.write(key, "old")
         running = asyncio.create_task(output(program, "list", member.port))
         await within(30, stalled.wait())
         await client.write("a/1", "new")
-        judge.is_written = True
+        stalling.is_written = True
         assert await running == ["a/1"]
 
 
 @in_loop
-async def test_the_holder_learns_that_its_lease_was_revoked(program: Path, tmp_path: Path) -> None:
+async def test_holder_is_notified_when_its_lease_is_revoked(program: Path, tmp_path: Path) -> None:
     async with members(tmp_path) as (member,), client_of(member) as client, client.watch("lock") as changes:
         running = asyncio.create_task(output(program, "lease", member.port))
         entry = (await within(30, anext(changes))).entry

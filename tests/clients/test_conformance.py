@@ -15,16 +15,16 @@ pytestmark = pytest.mark.kills
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_an_sdk_does_what_the_cases_say(storage: Storage, language: str, tmp_path: Path) -> None:
+def test_sdk_passes_the_conformance_cases(storage: Storage, language: str, tmp_path: Path) -> None:
     command = [*runner(language, tmp_path), *credentials(storage)]
-    found = results(run(*command, "--list", CONFORMANCE / "cases.json", storage.address))
-    found += results(run(*command, "--list", CONFORMANCE / "tags.json", storage.address))
-    assert found == [{"case": name, "fault": ""} for name in (*CASES, *TAGS)]
+    outcomes = results(run(*command, "--list", CONFORMANCE / "cases.json", storage.address))
+    outcomes += results(run(*command, "--list", CONFORMANCE / "tags.json", storage.address))
+    assert outcomes == [{"case": name, "fault": ""} for name in (*CASES, *TAGS)]
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_the_first_program_of_the_manual_runs(storage: Storage, language: str, tmp_path: Path) -> None:
-    said = run(*first_program(language, storage, tmp_path)).splitlines()
-    assert said[0] == "speed=42"
-    assert re.match(r"recipes/7 .*line.*3", said[1])
-    assert said[-1] == "there is no key recipes/8"
+def test_first_readme_example_runs(storage: Storage, language: str, tmp_path: Path) -> None:
+    lines = run(*first_program(language, storage, tmp_path)).splitlines()
+    assert lines[0] == "speed=42"
+    assert re.match(r"recipes/7 .*line.*3", lines[1])
+    assert lines[-1] == "key recipes/8 not found"

@@ -46,7 +46,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 
 @pytest.mark.parametrize("frozen", ["follower", "leader"])
-def test_the_keys_of_short_leases_stay_while_a_gateway_is_frozen(site: Site, frozen: str) -> None:
+def test_short_leases_keep_their_keys_while_a_gateway_is_frozen(site: Site, frozen: str) -> None:
     leader = site.members.leader()
     number = leader if frozen == "leader" else leader % 3 + 1
     name, secret = site.platforms[1].credentials()
@@ -65,6 +65,6 @@ def test_the_keys_of_short_leases_stay_while_a_gateway_is_frozen(site: Site, fro
             site.hold(number, how=signal.SIGCONT)
 
 
-def test_javascript_keeps_the_lease_ids_of_each_engine(site: Site, tmp_path: Path) -> None:
+def test_javascript_preserves_the_lease_ids_of_each_engine(site: Site, tmp_path: Path) -> None:
     options = [*credentials(site.platforms[1]), "--list", CONFORMANCE / "cases.json"]
     run(*runner("javascript", tmp_path), *options, *site.addresses)

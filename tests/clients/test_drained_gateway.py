@@ -1,4 +1,4 @@
-"""A gateway is taken out of service while programs use it: they go on at another one, and no call fails."""
+"""A gateway is drained while programs use it. They continue on another one, and no call fails."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.patience import patience
 
 @asynccontextmanager
 async def two_gateways():
-    """The first one's address, and a call that drains it."""
+    """Yield the first gateway's address and a coroutine function that drains it."""
     drain = Drain()
     async with serving(DrainingJudge(LocalJudge(), drain)) as first:
         second = RpcServer([first.service], judge=LocalJudge())
@@ -32,9 +32,9 @@ async def two_gateways():
                         return
 
         async def leave() -> None:
-            await written(2)  # the program is there
+            await written(2)  # the program is connected
             drain.begin([f"127.0.0.1:{port}"])
-            await written(3)  # one may have been under way
+            await written(3)  # one write may have been in flight
             await first.server.stop(patience(10))
 
         try:
@@ -44,7 +44,7 @@ async def two_gateways():
 
 
 @in_loop
-async def test_python_programs_go_on_at_the_gateway_that_they_are_told() -> None:
+async def test_python_client_moves_to_the_gateway_named_by_the_drain() -> None:
     async with two_gateways() as (address, leave), eg.AsyncClient(address) as client:
         async with client.watch("") as changes:
             leaving, number = asyncio.create_task(leave()), 0
@@ -53,8 +53,8 @@ async def test_python_programs_go_on_at_the_gateway_that_they_are_told() -> None
                 await client.write(f"{number}", "")
                 await asyncio.sleep(0.02)
             await leaving
-            heard = [(await anext(changes)).key for _ in range(number)]
-        assert heard == [f"{one}" for one in range(1, number + 1)]
+            received = [(await anext(changes)).key for _ in range(number)]
+        assert received == [f"{key}" for key in range(1, number + 1)]
 
 
 PROGRAM = """
@@ -70,7 +70,7 @@ client.close();
 
 
 @in_loop
-async def test_javascript_programs_too() -> None:
+async def test_javascript_client_moves_to_the_gateway_named_by_the_drain() -> None:
     async with two_gateways() as (address, leave):
         program = PROGRAM.replace("SDK", (CLIENTS / "javascript/lib/index.js").as_uri())
         running = asyncio.create_task(

@@ -1,4 +1,4 @@
-"""The JavaScript SDK without a gateway: golden bytes, and its declarations for TypeScript."""
+"""The JavaScript SDK without a gateway: golden bytes and TypeScript declarations."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from tests.clients.programs import CLIENTS, node, run
 FOLDER = CLIENTS / "javascript"
 
 
-def test_it_reads_and_writes_the_golden_bytes() -> None:
-    found = [json.loads(line) for line in run(node(), FOLDER / "test/golden.mjs").splitlines()]
-    assert found == [{"name": one["name"], "fault": ""} for one in json.loads(FILE.read_text())]
+def test_sdk_reads_and_writes_the_golden_bytes() -> None:
+    results = [json.loads(line) for line in run(node(), FOLDER / "test/golden.mjs").splitlines()]
+    assert results == [{"name": golden["name"], "fault": ""} for golden in json.loads(FILE.read_text())]
 
 
 def test_malformed_message_pack_is_rejected() -> None:
@@ -22,5 +22,5 @@ def test_malformed_message_pack_is_rejected() -> None:
 
 
 @pytest.mark.long
-def test_programs_in_typescript_are_checked() -> None:
+def test_typescript_programs_pass_type_checking() -> None:
     run(node(), FOLDER / "node_modules/typescript/bin/tsc", "-p", FOLDER / "test/tsconfig.json")

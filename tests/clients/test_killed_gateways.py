@@ -1,4 +1,4 @@
-"""The conformance list against three gateways, of which one after the other is killed or stands still."""
+"""The conformance cases against three gateways that are killed or frozen in turn."""
 
 from __future__ import annotations
 
@@ -13,5 +13,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_programs_do_not_notice_that_gateways_fail(failing_site: Site, language: str, tmp_path: Path) -> None:
+def test_programs_are_unaffected_by_gateway_failures(
+    failing_site: Site, language: str, tmp_path: Path
+) -> None:
     run_conformance(failing_site, runner(language, tmp_path), tmp_path / "output")

@@ -39,7 +39,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> LeaseClock:
 
 
 @in_loop
-async def test_a_loss_is_reported_by_the_clock_and_is_final(tmp_path: Path, clock: LeaseClock) -> None:
+async def test_lease_loss_is_detected_by_the_clock_and_is_final(tmp_path: Path, clock: LeaseClock) -> None:
     lost: asyncio.Queue[eg.NotFound] = asyncio.Queue()
     async with members(tmp_path) as (member,), client_of(member) as client:
         async with client.lease(1000, on_lost=lost.put) as lease:
@@ -60,10 +60,10 @@ async def test_the_deadline_counts_from_when_a_renewal_was_sent(
     tmp_path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Slow(Losing):
-        def readmit(self, method: str, request: Any, application: object, answer: Any) -> float:
+        def readmit(self, method: str, request: Any, application: object, response: Any) -> float:
             if method.endswith("/RenewLeases"):
                 clock.now_s = 951  # the response takes 1 s
-            return super().readmit(method, request, application, answer)
+            return super().readmit(method, request, application, response)
 
     renewed = asyncio.Event()
     monkeypatch.setattr("edge_gateway.gateways.Gateways.prefer", lambda *_: renewed.set())
@@ -72,7 +72,7 @@ async def test_the_deadline_counts_from_when_a_renewal_was_sent(
         client_of(member) as client,
         client.lease(1000) as lease,
     ):
-        clock.now_s = 950  # past the deadline, but nobody has asked
+        clock.now_s = 950  # past the deadline, but `check` has not been called
         await within(5, renewed.wait())
         clock.now_s = 950 + 899.5
         lease.check()
@@ -138,7 +138,7 @@ async def test_a_download_that_only_gets_the_entry_times_out(tmp_path: Path) -> 
 @in_loop
 async def test_a_watch_that_only_opens_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def without_store(*_: object, **__: object) -> Any:
-        raise Failure(REASON_UNAVAILABLE, "this member has heard nothing of the store")
+        raise Failure(REASON_UNAVAILABLE, "this member has had no contact with the store")
 
     async def first_change() -> None:
         async with client.watch("a/", from_revision=1) as changes:
@@ -153,12 +153,12 @@ async def test_a_watch_that_only_opens_times_out(tmp_path: Path, monkeypatch: py
 
 @in_loop
 async def test_the_timeout_covers_a_login(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def never_answer(*_: object) -> None:
+    async def never_respond(*_: object) -> None:
         await asyncio.Event().wait()
 
     for module in ("gateways", "attempts"):  # only the call's timeout can end the wait
         monkeypatch.setattr(f"edge_gateway.{module}.CONNECT_S", 3600.0)
-    server, login = grpc.aio.server(), {"GetToken": grpc.unary_unary_rpc_method_handler(never_answer)}
+    server, login = grpc.aio.server(), {"GetToken": grpc.unary_unary_rpc_method_handler(never_respond)}
     server.add_generic_rpc_handlers(
         [grpc.method_handlers_generic_handler("edgegateway.v1.ApplicationService", login)]
     )
@@ -186,7 +186,7 @@ REFUSED = [
 
 
 @in_loop
-async def test_python_refuses_impossible_requests_without_a_gateway() -> None:
+async def test_python_rejects_invalid_requests_without_a_gateway() -> None:
     large = eg.Write("a", bytes(5_000_000))
     async with eg.AsyncClient(f"127.0.0.1:{dead_port()}") as client:
         errors = await asyncio.gather(
@@ -202,7 +202,7 @@ async def test_python_refuses_impossible_requests_without_a_gateway() -> None:
     assert [(isinstance(error, eg.Invalid), error.field) for error in errors] == [
         (True, name) for name in REFUSED
     ]
-    assert "more is an object" in str(errors[0])
+    assert "store larger data as an object" in str(errors[0])
 
 
 IN_JAVASCRIPT = """
@@ -234,7 +234,7 @@ console.log(JSON.stringify(results.map(({ reason }) => reason instanceof Invalid
 """
 
 
-def test_javascript_keeps_integers_exact_and_refuses_the_same_requests() -> None:
+def test_javascript_keeps_integers_exact_and_rejects_the_same_requests() -> None:
     program = IN_JAVASCRIPT.replace("LIB", (CLIENTS / "javascript/lib").as_uri())
     assert (
         json.loads(run(node(), "--input-type=module", "-e", program, f"127.0.0.1:{dead_port()}")) == REFUSED

@@ -1,4 +1,4 @@
-"""The conformance list where keys or objects lie in a store of the site, while servers or gateways fail."""
+"""The conformance cases with keys or objects in an external store, while servers or gateways fail."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.m
 
 
 class StoreSite(Site):
-    """Its gateways stay; the servers of its store fail."""
+    """A site whose gateways keep running while the servers of its store fail."""
 
     def __init__(self, folder: Path, servers: Any, **storage: Any) -> None:
         super().__init__(folder, **storage)
@@ -44,7 +44,7 @@ class StoreSite(Site):
     [(EtcdMembers, etcd_section), (NatsServers, nats_section)],
     ids=["etcd", "nats"],
 )
-def test_programs_do_not_notice_which_store_a_site_has_nor_that_its_servers_fail(
+def test_programs_are_unaffected_by_the_store_engine_and_its_failures(
     new_servers: Callable[..., Any], section_of: Callable[[Any], dict[str, Any]], tmp_path: Path
 ) -> None:
     with new_servers(tmp_path, 3) as servers:
@@ -55,7 +55,7 @@ def test_programs_do_not_notice_which_store_a_site_has_nor_that_its_servers_fail
             site.stop()
 
 
-def test_programs_do_not_notice_that_objects_lie_in_an_s3_store(tmp_path: Path) -> None:
+def test_programs_work_with_objects_in_an_s3_store(tmp_path: Path) -> None:
     folder = tmp_path / "store"
     folder.mkdir()
     with garage(folder) as store:

@@ -1,4 +1,4 @@
-"""The Rust SDK: golden bytes, and answers that are lost."""
+"""The Rust SDK: golden bytes and lost responses."""
 
 from __future__ import annotations
 
@@ -44,35 +44,35 @@ async fn main() -> Result<()> {
 """
 
 
-def test_it_reads_and_writes_the_golden_bytes() -> None:
+def test_sdk_reads_and_writes_the_golden_bytes() -> None:
     cargo("test", "--lib")
 
 
 @in_loop
-async def test_each_write_is_made_once_and_streams_go_on(
+async def test_each_write_is_applied_once_and_streams_resume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
-    judge, source = Losing(), tmp_path / "source"
+    dropper, source = Losing(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(rust_program, PROGRAM, tmp_path)
-    async with members(tmp_path, 2, judge=judge) as there:
-        judge.lose = {"Write": {1}, "Transact": {1}, "Commit": {1}, "Delete": {1}}
-        judge.lose |= {
+    async with members(tmp_path, 2, judge=dropper) as gateways:
+        dropper.lose = {"Write": {1}, "Transact": {1}, "Commit": {1}, "Delete": {1}}
+        dropper.lose |= {
             "PutChunks": {2, 4},
             "Download": {3},
             "Watch": {2, 6},
-        }  # once between two parts
-        words = [str(source), *(f"127.0.0.1:{member.port}" for member in there)]
-        assert json.loads(await asyncio.to_thread(run, program, *words)) == {
+        }  # one of them between two parts
+        arguments = [str(source), *(f"127.0.0.1:{member.port}" for member in gateways)]
+        assert json.loads(await asyncio.to_thread(run, program, *arguments)) == {
             "held": True, "is_same": True, "was_there": True, "heard": ["a", "a", "b", "o", "a"]
         }  # fmt: skip
-        assert judge.answers["PutChunks"] == 4 + 2
-        assert judge.answers["Write"] == 2
+        assert dropper.answers["PutChunks"] == 4 + 2
+        assert dropper.answers["Write"] == 2
 
 
 @in_loop
-async def test_a_write_that_was_never_sent_is_known_not_to_have_happened(tmp_path: Path) -> None:
+async def test_write_that_was_never_sent_fails_as_unavailable(tmp_path: Path) -> None:
     writer = await asyncio.to_thread(Writer, "rust", tmp_path / "rust")
     async with members(tmp_path) as (member,):
         await writer.start(f"127.0.0.1:{member.port}")

@@ -1,4 +1,4 @@
-"""The programs in examples/storage: each tells what one kind of site does with the store."""
+"""The programs in examples/storage, each of which shows how one kind of site uses the store."""
 
 from __future__ import annotations
 
@@ -26,37 +26,41 @@ pytestmark = pytest.mark.kills
 EXAMPLES: Final = ROOT / "examples/storage"
 
 
-def secret_of(storage: Storage, application: str, *words: str) -> str:
-    """Add an application, with words as for `gateway app add`."""
-    said = storage.app("add", application, *words)
-    found = re.search(r"secret: (\S+)", said)
-    assert found is not None, said
-    return found[1]
+def secret_of(storage: Storage, application: str, *arguments: str) -> str:
+    """Add an application with the arguments of `gateway app add`, and return its secret."""
+    output = storage.app("add", application, *arguments)
+    match = re.search(r"secret: (\S+)", output)
+    assert match is not None, output
+    return match[1]
 
 
 class Program:
-    """One of them, in a folder of its own, with the secret of its application."""
+    """An example program with its own working folder and its application's secret."""
 
     def __init__(self, name: str, storage: Storage, secret: str, folder: Path) -> None:
         self._command: Final = [sys.executable, str(EXAMPLES / name)]
         self._environment: Final = {**environment(), "GATEWAYS": storage.address, "SECRET": secret}
         self._folder: Final = folder
 
-    def run(self, *words: str) -> str:
-        """What it said, once it has ended well."""
-        command = [*self._command, *words]
+    def run(self, *arguments: str) -> str:
+        """Run the program, check that it succeeds, and return its output."""
+        command = [*self._command, *arguments]
         options: Any = {"env": self._environment, "cwd": self._folder, "text": True, "timeout": patience(30)}
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, **options).stdout
 
     @contextmanager
-    def running(self, *words: str) -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
-        """The process, and the file with what it says."""
-        said = self._folder / "said"
-        with said.open("wb") as file:
+    def running(self, *arguments: str) -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
+        """Yield the running process and the file that receives its output."""
+        output = self._folder / "said"
+        with output.open("wb") as file:
             process = subprocess.Popen(
-                [*self._command, *words], env=self._environment, cwd=self._folder, stdout=file, stderr=file
+                [*self._command, *arguments],
+                env=self._environment,
+                cwd=self._folder,
+                stdout=file,
+                stderr=file,
             )
-        yield process, said
+        yield process, output
         process.kill()
         process.wait()
 
@@ -73,20 +77,20 @@ def test_a_vision_station_finds_what_failed_on_line_3_yesterday(storage: Storage
     ]
     contents = {name: random.Random(name).randbytes(2_000_000) for name, *_ in pictures}
     for name, days, line, result in pictures:
-        taken = (noon - timedelta(days=days)).timestamp()
+        taken_at = (noon - timedelta(days=days)).timestamp()
         (tmp_path / name).write_bytes(contents[name])
-        os.utime(tmp_path / name, (taken, taken))
+        os.utime(tmp_path / name, (taken_at, taken_at))
         assert station.run("keep", name, "--line", line, "--result", result).startswith("kept pictures/line-")
 
-    def find() -> list[str]:  # each gateway indexes what it hears
+    def find() -> list[str]:  # each gateway indexes changes as it receives them
         return station.run("find", "--line", "3", "--result", "failed", "--day", "yesterday").splitlines()
 
-    [found] = until(find, "a picture")
-    assert found.endswith("-wanted.png")
-    assert (tmp_path / found.split()[-1]).read_bytes() == contents["wanted.png"]
+    [listed] = until(find, "a picture")
+    assert listed.endswith("-wanted.png")
+    assert (tmp_path / listed.split()[-1]).read_bytes() == contents["wanted.png"]
 
 
-def test_a_machine_works_by_what_the_mes_releases(storage: Storage, tmp_path: Path) -> None:
+def test_machine_receives_the_recipes_that_the_mes_releases(storage: Storage, tmp_path: Path) -> None:
     released = Program(
         "release_recipe.py", storage, secret_of(storage, "mes", "--may", "read,write recipes/*"), tmp_path
     )
@@ -96,27 +100,33 @@ def test_a_machine_works_by_what_the_mes_releases(storage: Storage, tmp_path: Pa
     recipe = tmp_path / "bolt-m8.json"
     recipe.write_text('{"force": 40}')
     assert released.run("press", recipe.name).startswith("released recipes/press/bolt-m8, revision ")
-    with machine.running("press") as (_, said):
-        until(lambda: '{"force": 40}' in said.read_text(), lambda: f"the first recipe: {said.read_text()}")
+    with machine.running("press") as (_, output):
+        until(
+            lambda: '{"force": 40}' in output.read_text(), lambda: f"the first recipe: {output.read_text()}"
+        )
         recipe.write_text('{"force": 42}')
         released.run("press", recipe.name)
         released.run("oven", recipe.name)
-        until(lambda: '{"force": 42}' in said.read_text(), lambda: f"the second recipe: {said.read_text()}")
-        assert len(said.read_text().splitlines()) == 2
+        until(
+            lambda: '{"force": 42}' in output.read_text(), lambda: f"the second recipe: {output.read_text()}"
+        )
+        assert len(output.read_text().splitlines()) == 2
 
 
-def test_a_dashboard_reads_what_it_may_until_its_contract_ends(storage: Storage, tmp_path: Path) -> None:
+def test_dashboard_reads_permitted_keys_until_its_access_expires(storage: Storage, tmp_path: Path) -> None:
     secret = secret_of(storage, "dashboard", "--may", "read wards/7/*", "--until", "2099-03-31")
     writer = {"application": "ward", "secret": secret_of(storage, "ward", "--may", "write wards/*")}
     with (
         eg.Client(storage.address, **writer) as client,
-        Program("ward_dashboard.py", storage, secret, tmp_path).running() as (process, said),
+        Program("ward_dashboard.py", storage, secret, tmp_path).running() as (process, output),
     ):
         client.write("wards/8/bed-1", "not for this one")
         client.write("wards/7/bed-1", "pulse 72")
-        until(lambda: "wards/7/bed-1: pulse 72" in said.read_text(), lambda: f"a pulse: {said.read_text()}")
+        until(
+            lambda: "wards/7/bed-1: pulse 72" in output.read_text(), lambda: f"a pulse: {output.read_text()}"
+        )
         end = datetime.now(UTC) + timedelta(seconds=1)
         storage.app("change", "dashboard", "--until", end.isoformat())
-        until(lambda: process.poll() is not None, lambda: f"its end: {said.read_text()}")
-        assert said.read_text().endswith("the contract has ended\n")
-        assert "wards/8" not in said.read_text()
+        until(lambda: process.poll() is not None, lambda: f"the program to exit: {output.read_text()}")
+        assert output.read_text().endswith("access has expired\n")
+        assert "wards/8" not in output.read_text()

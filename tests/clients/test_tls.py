@@ -1,9 +1,10 @@
-"""Clients know a gateway by the site's authority, and speak to no other."""
+"""Clients verify a gateway against the site's certificate authority, and reject any other."""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -54,15 +55,17 @@ async def python(address: str, authority: Path) -> str:
 
 
 def compiled(language: str, folder: Path) -> Any:
-    """As the functions above, of a program that is compiled first."""
+    """Compile a Go or Rust program, and return a write function like those above."""
     writer = Writer(language, folder / language)
 
     async def write(address: str, authority: Path) -> str:
         await writer.start(address, authority=authority)
-        said = await writer.write("recipes/1")
+        result = await writer.write("recipes/1")
         await writer.stop()
         return (
-            said.replace("recipes/1", "written").replace("unavailable:", "Unavailable:").replace("1s", "1 s")
+            result.replace("recipes/1", "written")
+            .replace("unavailable:", "Unavailable:")
+            .replace("1s", "1 s")
         )
 
     return write
@@ -71,12 +74,12 @@ def compiled(language: str, folder: Path) -> Any:
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("language", ["go", "rust"])
-def test_a_gateway_shows_compiled_programs_who_it_is(language: str, tmp_path: Path) -> None:
-    test_a_gateway_shows_who_it_is(compiled(language, tmp_path), tmp_path)
+def test_compiled_clients_verify_the_gateway_certificate(language: str, tmp_path: Path) -> None:
+    test_client_verifies_the_gateway_certificate(compiled(language, tmp_path), tmp_path)
 
 
 @pytest.mark.parametrize("write", [python, javascript])
-def test_a_gateway_shows_who_it_is(write: Any, tmp_path: Path) -> None:
+def test_client_verifies_the_gateway_certificate(write: Any, tmp_path: Path) -> None:
     authority, other = Authority(tmp_path, "site"), Authority(tmp_path, "other")
     cert, key = authority.issue("gateway")
     credentials = grpc.ssl_server_credentials([(key.read_bytes(), cert.read_bytes())])
@@ -89,11 +92,11 @@ def test_a_gateway_shows_who_it_is(write: Any, tmp_path: Path) -> None:
         server = RpcServer([StorageService(engine, copy, clock=SystemClock())], judge=LocalJudge())
         address = f"127.0.0.1:{await server.start('127.0.0.1:0', credentials)}"
         async with asyncio.timeout(patience(20)):
-            while (said := await write(address, authority.file)) != "written":  # 1 s may be too short here
-                assert "certificate" not in said.lower()
-            while "certificate" not in (said := await write(address, other.file)).lower():
-                assert said != "written"
-            assert said.startswith("Unavailable: no gateway answered within 1 s")
+            while (result := await write(address, authority.file)) != "written":  # 1 s may be too short here
+                assert "certificate" not in result.lower()
+            while "certificate" not in (result := await write(address, other.file)).lower():
+                assert result != "written"
+            assert re.match(r"Unavailable: no gateway (answered|responded) within 1 s", result)
         await server.stop()
         following.cancel()
 

@@ -1,4 +1,4 @@
-"""The Python SDK as an application: its token is renewed, and what it may not do is denied."""
+"""The Python SDK as an application: its token is renewed, and calls without permission are denied."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.patience import patience
 
 
 class ShiftedClock(SystemClock):
-    """Of the gateway: `ahead_s` before ours."""
+    """The gateway's clock, which is `ahead_s` ahead of the test's."""
 
     ahead_s = 0.0
 
@@ -41,7 +41,9 @@ class ShiftedClock(SystemClock):
 
 @asynccontextmanager
 async def site() -> AsyncIterator[SimpleNamespace]:
-    """`add(id, *rights)` gives the secret; `ask` is an administrator's; `address`."""
+    """Yield a site with its `address`, `add(id, *rights)` to get a secret, and `ask` for administrator
+    requests.
+    """
     engine, directory, clock = StoreEngine(), Directory(), ShiftedClock()
     copy = StoreCopy(engine)
     tasks = [asyncio.create_task(copy.run()), asyncio.create_task(follow(copy, directory))]
@@ -53,19 +55,19 @@ async def site() -> AsyncIterator[SimpleNamespace]:
         judge=ApplicationJudge(directory, clock, audience="plant"),
         open_services=[ApplicationService(issuer)],
     )
-    it = SimpleNamespace(administration=Administration(engine, directory, clock), clock=clock)
+    rig = SimpleNamespace(administration=Administration(engine, directory, clock), clock=clock)
 
-    async def ask(*what: Any) -> Any:
-        answer = await Member.ask(it, *what)
+    async def admin_request(*arguments: Any) -> Any:
+        response = await Member.ask(rig, *arguments)
         await copy.catch_up()
-        return answer
+        return response
 
-    it.ask = ask
-    it.add = lambda *what, **more: Member.add(it, *what, **more)
-    it.address = f"127.0.0.1:{await server.start('127.0.0.1:0')}"
+    rig.ask = admin_request
+    rig.add = lambda *what, **more: Member.add(rig, *what, **more)
+    rig.address = f"127.0.0.1:{await server.start('127.0.0.1:0')}"
     try:
         async with asyncio.timeout(patience(20)):
-            yield it
+            yield rig
     finally:
         await server.stop()
         for task in tasks:
@@ -73,16 +75,16 @@ async def site() -> AsyncIterator[SimpleNamespace]:
 
 
 @in_loop
-async def test_a_token_is_renewed_also_under_a_watch() -> None:
-    async with site() as it:
-        secret = await it.add("mes", "read,write recipes/*")
+async def test_token_is_renewed_during_a_watch() -> None:
+    async with site() as rig:
+        secret = await rig.add("mes", "read,write recipes/*")
         async with (
-            eg.AsyncClient(it.address, application="mes", secret=secret) as client,
+            eg.AsyncClient(rig.address, application="mes", secret=secret) as client,
             client.watch("recipes/") as changes,
         ):
             await client.write("recipes/1", "")
             assert (await anext(changes)).key == "recipes/1"
-            it.clock.ahead_s = 3600  # every token there is has ended
+            rig.clock.ahead_s = 3600  # all existing tokens have expired
             await client.write("recipes/2", "")
             assert (await anext(changes)).key == "recipes/2"
             with pytest.raises(eg.Denied, match="mes may not write other"):
@@ -92,37 +94,37 @@ async def test_a_token_is_renewed_also_under_a_watch() -> None:
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("language", ["go", "rust"])
-def test_compiled_programs_renew_theirs_too(language: str, tmp_path: Path) -> None:
+def test_compiled_clients_renew_their_tokens(language: str, tmp_path: Path) -> None:
     writer = Writer(language, tmp_path / language)
 
     @in_loop
     async def check() -> None:
-        async with site() as it:
-            secret = await it.add("mes", "read,write recipes/*")
-            await writer.start(it.address, who=("mes", secret))
+        async with site() as rig:
+            secret = await rig.add("mes", "read,write recipes/*")
+            await writer.start(rig.address, who=("mes", secret))
             assert await writer.write("recipes/1") == "recipes/1"
-            it.clock.ahead_s = 3600  # every token there is has ended
+            rig.clock.ahead_s = 3600  # all existing tokens have expired
             assert await writer.write("recipes/2") == "recipes/2"
             assert (await writer.write("other")).lower() == "denied: mes may not write other"
-            assert (await it.ask("DELETE", "/mes/secret"))[0] == 200
-            assert "no application has this id and secret" in await writer.write("recipes/3")
+            assert (await rig.ask("DELETE", "/mes/secret"))[0] == 200
+            assert "invalid application ID or secret" in await writer.write("recipes/3")
             await writer.stop()
 
     check()
 
 
 @in_loop
-async def test_who_was_revoked_is_denied() -> None:
-    async with site() as it:
-        secret = await it.add("mes", "read,write recipes/*")
-        async with eg.AsyncClient(it.address, application="mes", secret=secret) as client:
+async def test_revoked_application_is_denied() -> None:
+    async with site() as rig:
+        secret = await rig.add("mes", "read,write recipes/*")
+        async with eg.AsyncClient(rig.address, application="mes", secret=secret) as client:
             await client.write("recipes/1", "")
             async with client.watch("recipes/") as changes:
-                assert (await it.ask("DELETE", "/mes/secret"))[0] == 200
+                assert (await rig.ask("DELETE", "/mes/secret"))[0] == 200
                 with pytest.raises(eg.Denied):
                     await anext(changes)
-            with pytest.raises(eg.Denied, match="no application has this id and secret"):
+            with pytest.raises(eg.Denied, match="invalid application ID or secret"):
                 await client.read("recipes/1")
-        async with eg.AsyncClient(it.address) as client:
+        async with eg.AsyncClient(rig.address) as client:
             with pytest.raises(eg.Denied, match="found no token"):
                 await client.read("recipes/1")

@@ -1,6 +1,8 @@
-"""One program for each compiled SDK: it writes each key that it reads, and says what it then heard of it.
+"""A program for each compiled SDK.
 
-Arguments: address, authority, application and secret; empty for none.
+It writes each key from its input, and prints what its watch then receives.
+
+The arguments are the address, authority, application and secret. Unused ones are empty.
 """
 
 from __future__ import annotations
@@ -90,7 +92,7 @@ async fn main() -> Result<()> {
 
 
 class Writer:
-    """The program, while it runs."""
+    """A running instance of the program."""
 
     def __init__(self, language: str, folder: Path) -> None:
         folder.mkdir()
@@ -100,14 +102,16 @@ class Writer:
     async def start(
         self, address: str, *, authority: Path | str = "", who: tuple[str, str] = ("", "")
     ) -> None:
-        """Ends the one before."""
+        """Start the program, after stopping any previous instance."""
         await self.stop()
         pipe = asyncio.subprocess.PIPE
-        words = [address, str(authority), *who]
-        self._process = await asyncio.create_subprocess_exec(self._program, *words, stdin=pipe, stdout=pipe)
+        arguments = [address, str(authority), *who]
+        self._process = await asyncio.create_subprocess_exec(
+            self._program, *arguments, stdin=pipe, stdout=pipe
+        )
 
     async def write(self, key: str) -> str:
-        """What it heard: the key, or the kind of error and its text."""
+        """Write a key. Return the key that the watch received, or the error's kind and text."""
         assert self._process is not None
         assert self._process.stdin is not None
         assert self._process.stdout is not None
@@ -115,6 +119,6 @@ class Writer:
         return (await self._process.stdout.readline()).decode().strip()
 
     async def stop(self) -> None:
-        """At the end of its input it ends by itself."""
+        """Close the program's input and wait for it to exit."""
         if self._process is not None:
             await self._process.communicate(b"")

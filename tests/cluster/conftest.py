@@ -1,4 +1,4 @@
-"""A loop beside the test, and a disk with little room."""
+"""Fixtures: a background event loop and a small disk."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ NAME = "plant"
 
 
 class Certificates:
-    """Of the plant's own authority, and of another one."""
+    """Issues certificates from the plant's authority or from a foreign one."""
 
     def __init__(self, folder: Path) -> None:
         self._own = Authority(folder, "ca")
@@ -40,7 +40,7 @@ class Certificates:
         self._foreign = Authority(folder / "foreign", "ca")
 
     def files(self, dns: str, *, days: int = 1, is_foreign: bool = False) -> TlsFiles:
-        """For somebody who trusts our authority."""
+        """Return TLS files with a new certificate and the plant's authority as the trusted CA."""
         authority = self._foreign if is_foreign else self._own
         cert, key = authority.issue(f"{dns}{days}", dns=dns, days=days)
         return TlsFiles(ca=self._own.file, cert=cert, key_file=key)
@@ -53,15 +53,15 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
 
 @asynccontextmanager
 async def a_member(folder: Path, certificates: Certificates) -> AsyncIterator[ClusterMember]:
-    """Member 1, which decides alone, and knows a member 2 that is away."""
+    """Run member 1 as the only voter. It also has the address of a member 2, which is not running."""
     client, server = contexts(certificates.files(name_of(NAME, 1)))
-    places = {1: MemberAddress(HOST, 0), 2: MemberAddress(HOST, free_port())}
+    addresses = {1: MemberAddress(HOST, 0), 2: MemberAddress(HOST, free_port())}
     member = ClusterMember(
         folder,
         {1: GroupSpec(Members((1,)), RaftAlgorithm(Settings()))},
         Identity(NAME, 1, client, server),
-        places=places,
-        listen=places[1],
+        places=addresses,
+        listen=addresses[1],
         filesystem=RealFileSystem(),
         clock=SystemClock(),
     )
@@ -77,7 +77,7 @@ async def a_member(folder: Path, certificates: Certificates) -> AsyncIterator[Cl
 
 
 class Caller:
-    """Says what it likes."""
+    """A raw client that can send arbitrary frames."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -91,7 +91,7 @@ class Caller:
         return cls(*await asyncio.open_connection(*bound, ssl=tls, server_hostname=name))
 
     async def say(self, *frames: Frame | bytes) -> list[Frame]:
-        """What comes back at once."""
+        """Send frames and return the frames of the first response."""
         data = b"".join(frame if isinstance(frame, bytes) else encode_frame(frame) for frame in frames)
         self._writer.write(data)
         return self._frames.read(await self._reader.read(65536))
@@ -111,8 +111,8 @@ def client_of(
     bound = member.incoming.listener.bound
     assert bound is not None
     tls = contexts(certificates.files(name or client_name_of(NAME)))[0]
-    places = {1: MemberAddress(*bound), **(others or {})}
-    return ClusterClient(NAME, places, clock=SystemClock(), tls=tls, patience_s=patience_s or patience(1))
+    addresses = {1: MemberAddress(*bound), **(others or {})}
+    return ClusterClient(NAME, addresses, clock=SystemClock(), tls=tls, patience_s=patience_s or patience(1))
 
 
 SECRETS = {name: Secret.make(name) for name in ("member-1", "member-2", "member-3", "client-recipes")}

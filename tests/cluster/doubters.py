@@ -18,7 +18,7 @@ CLIENT = "client-recipes"
 
 
 class Doubters(Members):
-    """PBFT: each has a secret of its own, and the lines of all."""
+    """A PBFT cluster. Each member has its own secret key and the public keys of all."""
 
     def __init__(self, folder: Path, count: int = 4, **options: Any) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -36,7 +36,9 @@ class Doubters(Members):
             public.write(f"{secret.public_line()}\n")
 
     def welcome(self, number: int) -> None:
-        """One more: a key, its configuration, and its line and place on all others; those that run hear."""
+        """Add a member: create its key and configuration, give its public key and address to all, and reload
+        them.
+        """
         self.places[number] = MemberAddress(LOOPBACK, free_port())
         self._make_key(self.folder, name_of_member(number))
         self.add(number)
@@ -51,13 +53,13 @@ class Doubters(Members):
         secret = self.folder / f"{name_of_member(number)}.secret"
         return (*super()._issue(number), ("own.secret", secret), ("members.public", self.public))
 
-    def ask(self, *words: str) -> str:
-        """`gateway cluster ask …`, which asks all of them; what it said."""
-        done = say("cluster", "ask", *words)
+    def ask(self, *arguments: str) -> str:
+        """Run `gateway cluster ask …`, which queries all members, and return its output."""
+        done = say("cluster", "ask", *arguments)
         return done.stdout + done.stderr
 
     def doubter(self) -> ByzantineClient:
-        """Asks all of them."""
+        """Return a client that queries all members."""
         keys = Keyring(
             read_secret(self.folder / f"{CLIENT}.secret"), read_public(self.public), cluster=NAME, group=1
         )

@@ -20,7 +20,7 @@ async def put(members: Members, key: bytes, value: bytes) -> None:
 
 
 class Line:
-    """Passes bytes on to a member, at most so many a second, until it is cut."""
+    """A TCP proxy to a member, which can be rate-limited or cut."""
 
     def __init__(self, host: str, port: int) -> None:
         self._to = host, port
@@ -29,7 +29,7 @@ class Line:
         self._open: list[socket.socket] = []
         self.is_cut = False
         self.passed = 0
-        self.bytes_a_second = 0  # 0: all that come
+        self.bytes_a_second = 0  # 0 means no limit
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self) -> None:
@@ -42,12 +42,12 @@ class Line:
                 near.close()
                 continue
             try:
-                far = socket.create_connection(self._to)
+                remote = socket.create_connection(self._to)
             except OSError:
                 near.close()
                 continue
-            self._open += [near, far]
-            for pair in ((near, far), (far, near)):
+            self._open += [near, remote]
+            for pair in ((near, remote), (remote, near)):
                 threading.Thread(target=self._pass, args=pair, daemon=True).start()
 
     def _pass(self, source: socket.socket, target: socket.socket) -> None:
@@ -59,25 +59,25 @@ class Line:
                 target.sendall(data)
         except OSError:
             pass
-        for one in (source, target):
-            one.close()
+        for connection in (source, target):
+            connection.close()
 
     def cut(self) -> None:
-        """Nothing gets through until `mend`."""
+        """Drop all connections and refuse new ones until `mend` is called."""
         self.is_cut = True
-        for one in self._open:
+        for connection in self._open:
             try:
-                one.shutdown(socket.SHUT_RDWR)
+                connection.shutdown(socket.SHUT_RDWR)
             except OSError:
                 pass
         self._open.clear()
 
     def mend(self) -> None:
-        """As before."""
+        """Accept connections again."""
         self.is_cut = False
 
     def close(self) -> None:
-        """For good."""
+        """Close the proxy permanently."""
         self._listener.close()
         self.cut()
 
@@ -97,13 +97,13 @@ def outside(members: Members, folder: Path, lines: dict[int, Line], **section: A
         },
     })  # fmt: skip
     path = gateway.config_dir / "gateway.yaml"
-    places = ", ".join(f'{number}: "{LOOPBACK}:{line.port}"' for number, line in lines.items())
-    path.write_text(path.read_text().replace('"MEMBERS"', f"{{{places}}}"))
+    addresses = ", ".join(f'{number}: "{LOOPBACK}:{line.port}"' for number, line in lines.items())
+    path.write_text(path.read_text().replace('"MEMBERS"', f"{{{addresses}}}"))
     return gateway
 
 
 def site(plant: Plant, port: int) -> dict[str, Any]:
-    """What all three gateways do."""
+    """Return the configuration sections that all three gateways share."""
     return {
         "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}"}},
         "scan": {"fast": "500ms"},

@@ -1,4 +1,4 @@
-"""A cluster of real gateways on loopback, with mutual TLS: started, killed, held, asked."""
+"""A cluster of real gateways on loopback with mutual TLS, which tests can start, kill, freeze and query."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NAME: Final = "plant"
 
 
 class Members:
-    """`start` them; `stop` ends them all."""
+    """The gateways of a cluster. `begin` starts them all, and `stop` kills them all."""
 
     def __init__(
         self,
@@ -45,9 +45,11 @@ class Members:
         site: Mapping[str, Any] | Callable[[int], Mapping[str, Any]] | None = None,
         **section: Any,
     ) -> None:
-        """`hosts`: where each listens; `ways(a, b)`: where a reaches b, if not directly.
+        """Write the configurations of `count` members.
 
-        `before(number)`: words in front of its command. `site`: other sections, of all or of each.
+        `hosts` gives the host that each listens on. `ways(a, b)` returns the address at which a reaches b, if
+        not directly. `before(number)` returns a prefix for a member's command. `site` holds other
+        configuration sections, for all members or per member.
         """
         folder.mkdir(parents=True, exist_ok=True)
         self.folder: Final = folder
@@ -70,7 +72,7 @@ class Members:
         return TlsFiles(ca=self.authority.file, cert=cert, key_file=key)
 
     def add(self, number: int) -> Gateway:
-        """Write the configuration of one."""
+        """Create a member's gateway and write its certificates and configuration."""
         self.places.setdefault(number, MemberAddress(LOOPBACK, free_port()))
         gateway = self.gateways[number] = Gateway(self.folder / f"gw{number}")
         for name, path in (("ca.pem", self.authority.file), *self._issue(number)):
@@ -85,49 +87,59 @@ class Members:
         return ("own.pem", cert), ("own.key", key)
 
     def configure(self, number: int, **section: Any) -> None:
-        """Write gateway.yaml of one, with all members there are now."""
-        own = self.places[number]
-        members = {other: self._ways(number, other) or place for other, place in self.places.items()}
+        """Write a member's gateway.yaml, listing all current members."""
+        own_address = self.places[number]
+        members = {other: self._ways(number, other) or address for other, address in self.places.items()}
         self.gateways[number].configure({
             "version": 1,
             "gateway": {"name": f"gw{number}", "site": NAME},
             "http": {"listen": "127.0.0.1:0"},
             **self._site(number),
             "cluster": {
-                "name": NAME, "member": number, "listen": f"{own.host}:{own.port}",
+                "name": NAME, "member": number, "listen": f"{own_address.host}:{own_address.port}",
                 "ca": "ca.pem", "cert": "own.pem", "key_file": "own.key",
                 **self._section, **section,
             },
         })  # fmt: skip
         path = self.gateways[number].config_dir / "gateway.yaml"
-        places = ", ".join(f'{other}: "{place.host}:{place.port}"' for other, place in members.items())
-        text = path.read_text().replace('"name": "plant"', f'"members": {{{places}}}, "name": "plant"')
-        path.write_text(text)  # keys of JSON are text, those of `members` are numbers
+        addresses = ", ".join(
+            f'{other}: "{address.host}:{address.port}"' for other, address in members.items()
+        )
+        text = path.read_text().replace('"name": "plant"', f'"members": {{{addresses}}}, "name": "plant"')
+        path.write_text(text)  # JSON keys are strings, but those of `members` must be numbers
 
-    def cluster(self, number: int, *words: str) -> str:
-        """`gateway cluster …` about one; what it said.
+    def cluster(self, number: int, *arguments: str) -> str:
+        """Run `gateway cluster …` against a member and return its output.
 
-        One that has just started, or is in an election, refuses to read and write: it is asked again.
+        Reads and writes are retried, because a member rejects them just after starting and during an
+        election.
         """
         limit = Limit(10)
         while True:
-            done = say("cluster", *words, "--state", str(self.gateways[number].state))
-            if words[0] not in {"put", "get"} or "nobody leads now" not in done.stderr or limit.passed():
+            done = say("cluster", *arguments, "--state", str(self.gateways[number].state))
+            if (
+                arguments[0] not in {"put", "get"}
+                or "there is no leader" not in done.stderr
+                or limit.passed()
+            ):
                 return done.stdout + done.stderr
             time.sleep(0.1)
 
     def begin(self, init: Callable[..., str] | None = None) -> None:
-        """`init`, and start all. The command begins one, what it calls the others: that is quicker.
+        """Initialise and start all members.
 
-        `init`: runs `gateway cluster WORDS` for the first member, instead of this version's command.
+        Only the first is initialised by the command; a direct call is faster.
+
+        If given, `init` runs `gateway cluster ARGUMENTS` for the first member instead of this version's
+        command.
         """
         first, *others = self.numbers
-        said = (init or partial(self.cluster, first))("init", str(self.gateways[first].config_dir))
-        assert "begins with" in said, said
+        output = (init or partial(self.cluster, first))("init", str(self.gateways[first].config_dir))
+        assert "starts with" in output or "begins with" in output, output  # `init` may run an older release
         for number in others:
             gateway = self.gateways[number]
-            said = begin(gateway.config_dir, gateway.state, is_joining=False)
-            assert "begins with" in said, said
+            output = begin(gateway.config_dir, gateway.state, is_joining=False)
+            assert "starts with" in output, output
         for number in self.numbers:
             self.launch(number)
         for number in self.numbers:
@@ -135,65 +147,73 @@ class Members:
         self.leader()
 
     def lead(self, number: int) -> None:
-        """Have this one lead. On a busy machine another one may win an election meanwhile: then ask again."""
+        """Make a member the leader.
+
+        Retry if another one wins an election first, as can happen on a busy machine.
+        """
         while (leader := self.leader()) != number:
             self.cluster(leader, "transfer", str(number))
 
     def remove(self, number: int) -> None:
-        """`gateway cluster remove` at whoever leads when it is asked."""
-        until(lambda: "under way" in self.cluster(self.leader(), "remove", str(number)), "the removal")
+        """Run `gateway cluster remove` on the current leader."""
+        until(lambda: "in progress" in self.cluster(self.leader(), "remove", str(number)), "the removal")
 
     def launch(self, number: int) -> None:
-        """Start one and do not wait."""
+        """Start a member without waiting for it."""
         self.gateways[number].launch(*self.before(number))
 
     def leader(self, *, within_s: float = 30.0) -> int:
-        """Who leads, as a majority says, and the leader itself: others may not know yet that it is gone."""
+        """Wait for a leader that both a majority and the leader itself report.
 
-        def look() -> int | None:
-            told = {number: self.view(number).get("leader") for number in self.gateways}
-            known = [leader for leader in told.values() if leader]
-            majority = [one for one in known if 2 * known.count(one) > len(self.numbers)]
-            return next((one for one in majority if told.get(one) == one), None)
+        Others may still name a dead one.
+        """
 
-        return until(look, "a leader that a majority follows", within_s=within_s) or 0
+        def find_leader() -> int | None:
+            reported = {number: self.view(number).get("leader") for number in self.gateways}
+            leaders = [leader for leader in reported.values() if leader]
+            majority = [
+                candidate for candidate in leaders if 2 * leaders.count(candidate) > len(self.numbers)
+            ]
+            return next((candidate for candidate in majority if reported.get(candidate) == candidate), None)
+
+        return until(find_leader, "a leader that a majority follows", within_s=within_s) or 0
 
     def view(self, number: int) -> dict[str, Any]:
-        """`/v1/cluster` of one; empty where it does not answer."""
+        """Return a member's `/v1/cluster`, or an empty dict if it does not respond."""
         gateway = self.gateways[number]
         if gateway.process is None or gateway.process.poll() is not None:
             return {}
-        try:  # over the socket in its state: whatever network it is in
-            found: dict[str, Any] = msgspec.json.decode(call("GET", PATH, gateway.state, {}))
+        try:  # uses the control socket, which works in any network namespace
+            view: dict[str, Any] = msgspec.json.decode(call("GET", PATH, gateway.state, {}))
         except GatewayError:
             return {}
-        return found
+        return view
 
     def hold(self, number: int) -> None:
-        """SIGSTOP."""
+        """Freeze a member with SIGSTOP."""
         self.gateways[number].running.send_signal(signal.SIGSTOP)
 
     def release(self, number: int) -> None:
-        """SIGCONT."""
+        """Resume a member with SIGCONT."""
         self.gateways[number].running.send_signal(signal.SIGCONT)
 
     def tls(self) -> ssl.SSLContext:
-        """A client's."""
+        """Return a TLS context for a client."""
         return contexts(self.client_files)[0]
 
     def client(self, *numbers: int, **options: Any) -> ClusterClient:
-        """Knows these members, or all."""
-        places = {number: self.places[number] for number in numbers or self.numbers}
+        """Return a client for the given members, or for all."""
+        addresses = {number: self.places[number] for number in numbers or self.numbers}
         options.setdefault("patience_s", patience(30))
-        return ClusterClient(NAME, places, clock=SystemClock(), tls=self.tls(), **options)
+        return ClusterClient(NAME, addresses, clock=SystemClock(), tls=self.tls(), **options)
 
     def stop(self) -> None:
-        """Kill them all."""
+        """Kill all members."""
         for gateway in self.gateways.values():
             gateway.kill()
 
 
 def role(members: Members, at: int, number: int) -> str | None:
-    """Of a member, as another one sees it."""
-    known = members.view(at).get("members", [])
-    return next((str(one["role"]) for one in known if one["number"] == number), None)
+    """Return the role of member `number` as member `at` sees it."""
+    views = members.view(at).get("members", [])
+    return next((str(view["role"]) for view in views if view["number"] == number), None)

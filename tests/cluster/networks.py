@@ -1,4 +1,4 @@
-"""A network of our own for each member, with a switch between them, and rules that lose packets."""
+"""A network namespace for each member, with a switch between them and firewall rules that drop packets."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ SUBNET: Final = "10.99.0"
 
 
 class Network:
-    """Member N is `10.99.0.N`; everything is in namespaces that nobody else has."""
+    """Private network namespaces in which member N has the address `10.99.0.N`."""
 
     def __init__(self, numbers: Iterable[int]) -> None:
         self.numbers: Final = tuple(numbers)
         self._hub: Final = f"gwc{os.getpid()}"
 
     def name(self, number: int) -> str:
-        """Of a member's namespace."""
+        """Return the name of a member's namespace."""
         return f"{self._hub}m{number}"
 
     def host(self, number: int) -> str:
-        """Its address."""
+        """Return a member's IP address."""
         return f"{SUBNET}.{number}"
 
     def before(self, number: int) -> tuple[str, ...]:
-        """Words in front of a command that is to run there."""
+        """Return the prefix that runs a command in a member's namespace."""
         return ("ip", "netns", "exec", self.name(number))
 
     def open(self) -> None:
-        """Make them. Raises `OSError` where we may not."""
+        """Create the namespaces. Raises `OSError` without the necessary privileges."""
         hub = ("ip", "-n", self._hub)
         _do("ip", "netns", "add", self._hub)
         _do(*hub, "link", "add", "switch", "type", "bridge")
@@ -55,7 +55,9 @@ class Network:
                 _do("ip", "-n", name, "link", "set", link, "up")
 
     def enter(self, background: Background) -> None:
-        """What this loop opens from now on is opened at the switch."""
+        """Move the background loop's thread into the switch's namespace, for all sockets that it opens
+        afterwards.
+        """
 
         def move() -> None:
             descriptor = os.open(f"/run/netns/{self._hub}", os.O_RDONLY)
@@ -69,53 +71,53 @@ class Network:
         background.do(move)
 
     def deafen(self, number: int, *to: int) -> None:
-        """What these say does not arrive at a member."""
+        """Drop all packets that member `number` receives from the members `to`."""
         for other in to:
             _do(*self.before(number), "iptables", "-w", "-A", "INPUT", "-s", self.host(other), "-j", "DROP")
 
     def part(self, group: Iterable[int]) -> None:
-        """Nothing gets through between these members and the others."""
+        """Partition the network between these members and the others."""
         group = set(group)
-        for one in group:
+        for member in group:
             for other in set(self.numbers) - group:
-                self.deafen(one, other)
-                self.deafen(other, one)
+                self.deafen(member, other)
+                self.deafen(other, member)
 
     def lose(self, number: int, share: float) -> None:
-        """A member loses so many of the packets it is sent."""
+        """Randomly drop this share of a member's incoming packets."""
         rule = ("-m", "statistic", "--mode", "random", "--probability", str(share))
         _do(*self.before(number), "iptables", "-w", "-A", "INPUT", "-i", "net", *rule, "-j", "DROP")
 
     def heal(self) -> None:
-        """Everything gets through again."""
+        """Remove all rules that drop packets."""
         for number in self.numbers:
             _do(*self.before(number), "iptables", "-w", "-F", "INPUT")
 
     def close(self) -> None:
-        """Nothing stays behind."""
+        """Delete the namespaces."""
         for name in (*map(self.name, self.numbers), self._hub):
             subprocess.run(["ip", "netns", "del", name], capture_output=True, check=False)
 
 
-def _do(*words: str) -> None:
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
+def _do(*command: str) -> None:
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise OSError(f"{' '.join(words)}: {done.stderr.strip()}")
+        raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
 
 
 @contextmanager
 def network(numbers: Iterable[int]) -> Iterator[Network]:
-    """One for a test; skips where none may be made."""
+    """Yield a network for one test. Skip the test if namespaces cannot be created."""
     require("ip")
     require("iptables")
-    made = Network(numbers)
+    namespaces = Network(numbers)
     try:
         try:
-            made.open()
+            namespaces.open()
         except OSError as error:
             if in_ci() and os.geteuid() == 0:
                 pytest.fail(str(error), pytrace=False)
             pytest.skip(f"no network namespaces here: {error}")
-        yield made
+        yield namespaces
     finally:
-        made.close()
+        namespaces.close()

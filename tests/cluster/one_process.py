@@ -1,4 +1,6 @@
-"""Members of a cluster in one process, on loopback and on a real disk: started, stopped, wiped, asked."""
+"""Cluster members in one process, on loopback and a real disk, which tests can start, stop,
+wipe and query.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ PATIENCE_S = 40.0  # a shared disk may take seconds for a sync
 
 
 class Together:
-    """`async with` it; `start` members, which are its `running`."""
+    """An in-process cluster, used with `async with`. Started members are in `running`."""
 
     def __init__(self, folder: Path, algorithm: str = "raft", count: int = 0) -> None:
         self.folder = folder
@@ -47,7 +49,7 @@ class Together:
         self.numbers = tuple(range(1, 1 + (count or (4 if algorithm == "pbft" else 3))))
         self.places = {number: MemberAddress("127.0.0.1", free_port()) for number in self.numbers}
         self.running: dict[int, ClusterMember] = {}
-        self.filesystems: dict[int, FileSystem] = {}  # where one has another disk than that of the machine
+        self.filesystems: dict[int, FileSystem] = {}  # overrides the real file system for a member
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._slowness = slowness()
         self._keys: Mapping[int, Keyring] = self._make_keys() if algorithm == "pbft" else {}
@@ -57,7 +59,9 @@ class Together:
         path = self.folder / "members.public"
         path.write_text("".join(f"{secret.public_line()}\n" for secret in secrets.values()))
         public = read_public(path)
-        return {number: Keyring(one, public, cluster=NAME, group=GROUP) for number, one in secrets.items()}
+        return {
+            number: Keyring(secret, public, cluster=NAME, group=GROUP) for number, secret in secrets.items()
+        }
 
     def _algorithm(self, number: int) -> Algorithm:
         times = {name: round(value * self._slowness) for name, value in TIMES.items()}
@@ -78,130 +82,135 @@ class Together:
         await self.stop(*self.running)
 
     def home(self, number: int) -> Path:
-        """The state of one."""
+        """Return a member's state directory."""
         return self.folder / f"m{number}"
 
     def start(self, *numbers: int, is_joining: bool = False) -> None:
-        """All of them, or these."""
+        """Start the given members, or all."""
         for number in numbers or self.numbers:
             self._run(number, number, self.home(number), is_joining=is_joining)
 
     def start_twin(self, number: int) -> int:
-        """A second one with the `copy` of the state of one that runs; its place among `running`."""
+        """Start a second instance of a running member from the `copy` of its state.
+
+        Return its key in `running`.
+        """
         self._run(-number, number, self.folder / f"copy{number}", is_joining=False)
         return -number
 
-    def _run(self, place: int, number: int, home: Path, *, is_joining: bool) -> None:
-        first = tuple(one for one in self.numbers if one != number or not is_joining)
-        member = self.running[place] = ClusterMember(
-            home,
+    def _run(self, key: int, number: int, state_dir: Path, *, is_joining: bool) -> None:
+        first = tuple(other for other in self.numbers if other != number or not is_joining)
+        member = self.running[key] = ClusterMember(
+            state_dir,
             {GROUP: GroupSpec(Members(first), self._algorithm(number))},
             Identity(NAME, number),
             places=self.places,
-            listen=self.places[number] if place > 0 else MemberAddress("127.0.0.1", 0),
+            listen=self.places[number] if key > 0 else MemberAddress("127.0.0.1", 0),
             filesystem=self.filesystems.get(number, RealFileSystem()),
             clock=SystemClock(),
             is_joining=is_joining,
             advice=Advice("To take part again", "Taken out"),
         )
-        self._tasks[place] = asyncio.create_task(member.run())
+        self._tasks[key] = asyncio.create_task(member.run())
 
     async def stop(self, *numbers: int) -> None:
-        """They take part no more."""
+        """Stop the given members."""
         for number in numbers:
             member, task = self.running.pop(number), self._tasks.pop(number)
-            if member.failure:  # it ends by itself
+            if member.failure:  # a failed member exits on its own
                 await asyncio.wait([task], timeout=patience(PATIENCE_S))
             task.cancel()
             await asyncio.wait([task])
 
     def wipe(self, number: int) -> None:
-        """The disk of one that is stopped is lost."""
+        """Delete the state of a stopped member, as if its disk were lost."""
         shutil.rmtree(self.home(number))
 
     def copy(self, number: int) -> None:
-        """Keep its state as it is now."""
+        """Save a copy of a member's current state."""
         shutil.copytree(self.home(number), self.folder / f"copy{number}", dirs_exist_ok=True)
 
     def put_back(self, number: int) -> None:
-        """The state that was kept replaces what there is."""
+        """Replace a member's state with the saved copy."""
         self.wipe(number)
         shutil.copytree(self.folder / f"copy{number}", self.home(number))
 
-    async def until(self, is_so: Callable[[], object], what: str, *, within_s: float = PATIENCE_S) -> None:
-        """Wait for it."""
+    async def until(
+        self, is_so: Callable[[], object], description: str, *, within_s: float = PATIENCE_S
+    ) -> None:
+        """Wait until `is_so` is true. Raises `AssertionError` on timeout."""
         try:
             async with asyncio.timeout(patience(within_s)):
                 while not is_so():
                     for task in self._tasks.values():
                         if task.done():
-                            task.result()  # a member that failed otherwise than it tells
+                            task.result()  # re-raise an error that the member did not report
                     await asyncio.sleep(0.01)
         except TimeoutError:
-            told = {
+            states = {
                 number: (
-                    one.failure,
-                    one.peers.connected(),
-                    one.peers.refusals(),
-                    one.standing.conditions._told,
+                    member.failure,
+                    member.peers.connected(),
+                    member.peers.refusals(),
+                    member.standing.conditions._told,
                 )
-                for number, one in self.running.items()
+                for number, member in self.running.items()
             }
-            raise AssertionError(f"not within {within_s} s: {what}; {told}") from None
+            raise AssertionError(f"not within {within_s} s: {description}; {states}") from None
 
     def leader(self) -> int:
-        """Whom all that take part follow; 0 for nobody."""
-        found = set()
+        """Return the leader that all running members follow, or 0 if there is none."""
+        leaders = set()
         for member in self.running.values():
             try:
-                found.add(member.member(GROUP).strategy.audit().leader)
+                leaders.add(member.member(GROUP).strategy.audit().leader)
             except GatewayError:
-                found.add(NOBODY)
-        return found.pop() if len(found) == 1 else NOBODY
+                leaders.add(NOBODY)
+        return leaders.pop() if len(leaders) == 1 else NOBODY
 
     async def led(self) -> int:
-        """Once all follow somebody."""
+        """Wait until all members follow the same leader, and return it."""
         await self.until(self.leader, "a leader that all follow")
         return self.leader()
 
     async def put(self, at: int, key: str, value: str) -> None:
-        """Acknowledged once it returns."""
+        """Write a key and wait for the acknowledgement."""
         async with asyncio.timeout(patience(PATIENCE_S)):
             operation = Put(key.encode(), value.encode())
-            while not isinstance(await self._ask(at, operation), Outcome):  # noqa: ASYNC110 - it elects
+            while not isinstance(await self._ask(at, operation), Outcome):  # noqa: ASYNC110 - election
                 await asyncio.sleep(0.05)
 
     async def remove(self, number: int) -> None:
-        """Take one out, as whoever leads is asked to."""
-        others = tuple(one for one in self.numbers if one != number)
+        """Remove a member through the current leader."""
+        others = tuple(other for other in self.numbers if other != number)
         async with asyncio.timeout(patience(PATIENCE_S)):
             while True:
                 member = self.running[await self.led()]
-                answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+                response: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
                 now_ns = SystemClock().monotonic_ns()
                 member.member(GROUP).change(
-                    Members(others), answer.set_result, now_ns, until_ns=now_ns + 5 * 10**9
+                    Members(others), response.set_result, now_ns, until_ns=now_ns + 5 * 10**9
                 )
                 member.wake()
-                if isinstance(await answer, Outcome):
+                if isinstance(await response, Outcome):
                     return
                 await asyncio.sleep(0.05)
 
     async def _ask(self, at: int, operation: Put) -> Answer:
-        answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        response: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         now_ns = SystemClock().monotonic_ns()
         member = self.running[at]
-        member.member(GROUP).ask(operation, answer.set_result, now_ns, until_ns=now_ns + 5 * 10**9)
+        member.member(GROUP).ask(operation, response.set_result, now_ns, until_ns=now_ns + 5 * 10**9)
         member.wake()
-        return await answer
+        return await response
 
     async def get(self, at: int, key: str) -> str | None:
-        """As of now: who leads is asked."""
+        """Return a key's value by a linearisable read."""
         async with asyncio.timeout(patience(PATIENCE_S)):
-            while await self._read(at) is not None:  # noqa: ASYNC110 - it elects
+            while await self._read(at) is not None:  # noqa: ASYNC110 - election in progress
                 await asyncio.sleep(0.05)
-        held = self.running[at].member(GROUP).store.get(key.encode())
-        return None if held is None else held.value.decode()
+        item = self.running[at].member(GROUP).store.get(key.encode())
+        return None if item is None else item.value.decode()
 
     async def _read(self, at: int) -> Refusal | Unknown | None:
         passed: asyncio.Future[Refusal | Unknown | None] = asyncio.get_running_loop().create_future()

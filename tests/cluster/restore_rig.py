@@ -24,16 +24,16 @@ def restore(
         store.apply(index, Request(index, Put(key.encode(), value.encode())))
     file.write_bytes(encode_snapshot(Snapshot(store.applied, 1, Members(members.numbers)), store.encode()))
     for number in numbers:
-        home = members.home(number)
-        if home.exists():
+        state_dir = members.home(number)
+        if state_dir.exists():
             members.wipe(number)
-        home.mkdir()
-        origin = _restore(file, Snapshots(home / "snapshots", filesystem), voters or members.numbers)
-        begin_runs(filesystem, home, origin=origin)
+        state_dir.mkdir()
+        origin = _restore(file, Snapshots(state_dir / "snapshots", filesystem), voters or members.numbers)
+        begin_runs(filesystem, state_dir, origin=origin)
 
 
 async def run_cluster(members: Together) -> None:
-    """Start all members and write, until each remembers all others."""
+    """Start all members, write a key, and wait until each has recorded all the others."""
     members.start()
     await members.put(await members.led(), "recipe", "newer")
     others = len(members.numbers) - 1
@@ -62,7 +62,7 @@ async def until_led(members: Together, *numbers: int) -> None:
 
 
 async def join_again(members: Together, number: int) -> None:
-    """Follow the advice that an old member gives."""
+    """Rejoin a member as the advice in its error message describes."""
     await members.stop(number)
     if members.algorithm == "pbft":  # `join` needs four others
         restore(members, number)

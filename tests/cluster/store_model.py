@@ -19,7 +19,7 @@ CHANGES = st.lists(PUTS | DELETES, max_size=4).map(tuple)
 
 
 class Model:
-    """A dictionary of value and revision, and all that ever changed."""
+    """A reference store: a dict of values and revisions, and a list of all changes."""
 
     def __init__(self) -> None:
         self.revision = 0
@@ -27,20 +27,20 @@ class Model:
         self.changes: list[tuple[int, bytes, bytes | None]] = []
 
     def apply(self, operation: Operation) -> tuple[bool, int]:
-        """(whether the checks held, keys that changed)."""
+        """Apply an operation. Return whether its checks held and how many keys changed."""
         if not isinstance(operation, Transaction):
             assert isinstance(operation, Put | Delete)
             operation = Transaction((), (operation,))
         holds = all(map(self._holds, operation.checks))
         count, revision = 0, self.revision + 1
-        for one in operation.then if holds else operation.otherwise:
-            if isinstance(one, Put):
-                self.items[one.key] = (one.value, revision)
-                self.changes.append((revision, one.key, one.value))
+        for change in operation.then if holds else operation.otherwise:
+            if isinstance(change, Put):
+                self.items[change.key] = (change.value, revision)
+                self.changes.append((revision, change.key, change.value))
                 count += 1
                 continue
             for key in sorted(self.items):
-                if one.key <= key < one.end if one.end else one.key == key:
+                if change.key <= key < change.end if change.end else change.key == key:
                     del self.items[key]
                     self.changes.append((revision, key, None))
                     count += 1
@@ -61,6 +61,6 @@ def apply(store: Store, *operations: Operation) -> None:
 
 
 def hear(store: Store, course: Course) -> list[Update]:
-    """Ask once."""
+    """Send one watch request to the store and return the updates."""
     outcome, changes = look_back(store, course.question())
     return course.take(Reply(0, outcome, changes=changes))

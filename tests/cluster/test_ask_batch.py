@@ -1,4 +1,4 @@
-"""Writes of many programs go to a member together; who writes alone never waits."""
+"""Concurrent writes are sent to a member in batches, and a single writer never waits."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from gateway.cluster.wire.frames import Ask, Look
 
 
 class Timer:
-    """Stands in for the loop, and for the one timer that it has."""
+    """A fake event loop with a single timer."""
 
     def __init__(self):
         self.due = None
@@ -27,7 +27,7 @@ class Timer:
 
 
 class Link:
-    """Counts frames, and asks that were sent and not answered."""
+    """A fake link that records frames and counts the requests in flight."""
 
     def __init__(self, wait_s=0.02):
         self.frames = []
@@ -35,9 +35,9 @@ class Link:
         self.timer = Timer()
         self.batch = AskBatch(self.send, wait_s=wait_s, loop=self.timer)
 
-    def send(self, asks):
-        self.frames.append([ask.id for ask in asks])
-        self.sent += len(asks)
+    def send(self, requests):
+        self.frames.append([request.id for request in requests])
+        self.sent += len(requests)
 
     def write(self, *ids):
         for id_ in ids:
@@ -48,7 +48,7 @@ class Link:
         self.batch.answered(is_answer_due=False)
 
 
-def test_who_writes_alone_never_waits():
+def test_single_writer_never_waits():
     link = Link()
     for id_ in range(3):
         link.write(id_)
@@ -56,7 +56,7 @@ def test_who_writes_alone_never_waits():
         link.answer()
 
 
-def test_writes_gather_while_an_answer_is_due():
+def test_writes_are_batched_while_a_response_is_pending():
     link = Link()
     link.write(1, 2, 3)
     assert link.frames == [[1]]
@@ -65,7 +65,7 @@ def test_writes_gather_while_an_answer_is_due():
     assert link.timer.due is None
 
 
-def test_those_who_were_answered_together_write_together_again():
+def test_writers_of_one_batch_are_batched_again():
     link = Link()
     link.write(1, 2, 3)
     link.answer()
@@ -77,7 +77,7 @@ def test_those_who_were_answered_together_write_together_again():
 
 
 @pytest.mark.parametrize("is_answer_due", [False, True])
-def test_no_write_waits_for_longer_than_allowed(is_answer_due):
+def test_batching_delay_is_bounded(is_answer_due):
     link = Link()
     link.write(1, 2, 3)
     link.answer()
@@ -88,18 +88,18 @@ def test_no_write_waits_for_longer_than_allowed(is_answer_due):
     link.timer.fire()
     assert link.frames[2:] == [[4]]
     link.answer()
-    link.write(5)  # the others have gone: nobody waits for them again
+    link.write(5)  # the other writers have stopped, so there is no more waiting for them
     assert link.frames[3:] == [[5]]
 
 
-def test_a_read_takes_along_what_waits():
+def test_read_flushes_the_queued_writes():
     link = Link()
     link.write(1, 2)
     link.batch.add(Ask(3, Look(b"key")), is_answer_due=True)
     assert link.frames == [[1], [2, 3]]
 
 
-def test_without_a_limit_everything_goes_at_once():
+def test_zero_wait_disables_batching():
     link = Link(wait_s=0.0)
     link.write(1, 2, 3)
     assert link.frames == [[1], [2], [3]]

@@ -1,4 +1,4 @@
-"""`gateway cluster init`, `join` and what a gateway finds at its start, where something was there before."""
+"""`gateway cluster init`, `join` and gateway startup when the state directory already has cluster data."""
 
 from __future__ import annotations
 
@@ -26,34 +26,34 @@ def configure(folder: Path, member: int) -> ClusterSection:
     return section
 
 
-def test_a_new_member_keeps_what_the_earlier_one_had(tmp_path: Path) -> None:
+def test_new_member_preserves_the_previous_members_data(tmp_path: Path) -> None:
     state = tmp_path / "state"
     configure(tmp_path, 3)
     begin(tmp_path, state, is_joining=False)
     for is_joining in (False, True):  # the same number again
-        with pytest.raises(GatewayError, match="is there already: nothing is changed"):
+        with pytest.raises(GatewayError, match="already exists, nothing was changed"):
             begin(tmp_path, state, is_joining=is_joining)
     configure(tmp_path, 4)
-    with pytest.raises(GatewayError, match="is there already: nothing is changed"):
+    with pytest.raises(GatewayError, match="already exists, nothing was changed"):
         begin(tmp_path, state, is_joining=False)
-    said = begin(tmp_path, state, is_joining=True)
-    assert said.endswith(f"what the earlier member had is in {state / 'cluster.member-3'}")
+    output = begin(tmp_path, state, is_joining=True)
+    assert output.endswith(f"the previous member's data is in {state / 'cluster.member-3'}")
     assert (state / "cluster.member-3" / "member").exists()
 
 
 @pytest.mark.parametrize("name", ["member", "runs"])
-def test_a_directory_of_which_a_part_is_gone_is_refused(tmp_path: Path, name: str) -> None:
+def test_incomplete_state_directory_is_rejected(tmp_path: Path, name: str) -> None:
     state, filesystem = tmp_path / "state", RealFileSystem()
     section = configure(tmp_path, 3)
     begin(tmp_path, state, is_joining=False)
     advice = advice_for(tmp_path, section, state)
     assert read_birth(filesystem, state, section, advice=advice).member == 3
     (state / "cluster" / name).unlink()
-    with pytest.raises(ConfigError, match=r"missing.*`gateway cluster remove 3` on the member that leads"):
+    with pytest.raises(ConfigError, match=r"missing.*`gateway cluster remove 3` on the leader"):
         read_birth(filesystem, state, section, advice=advice)
 
 
-def test_a_member_of_an_earlier_release_is_taken_over_once(tmp_path: Path) -> None:
+def test_member_of_an_earlier_release_is_migrated_once(tmp_path: Path) -> None:
     state, filesystem = tmp_path / "state", RealFileSystem()
     section = configure(tmp_path, 3)
     (state / "cluster").mkdir(parents=True)
@@ -61,5 +61,5 @@ def test_a_member_of_an_earlier_release_is_taken_over_once(tmp_path: Path) -> No
     advice = advice_for(tmp_path, section, state)
     assert read_birth(filesystem, state, section, advice=advice).keeps_runs
     (state / "cluster" / "runs").unlink()
-    with pytest.raises(ConfigError, match="runs: is missing"):
+    with pytest.raises(ConfigError, match="runs: file is missing"):
         read_birth(filesystem, state, section, advice=advice)

@@ -1,4 +1,4 @@
-"""What a member does with what others asked for, whom it does not trust."""
+"""How a member handles requests from members and clients that it does not trust."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ from tests.simulation.world import GROUP
 
 
 class Setup:
-    """Member 2 of four, applying what it is told that was decided."""
+    """Member 2 of four, which applies the entries that the test declares committed."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -56,10 +56,10 @@ class Setup:
         self.doubts.apply(Record(Kind.BATCH, self.index, 0, pbft.ENCODER.encode(batch)), self.store)
 
     def told(self) -> Told:
-        """What the client hears of the last one."""
-        found = self.core._reached.clients.answer_to(CLIENT, self.index)
-        assert found is not None
-        return msgspec.msgpack.decode(found, type=Told)
+        """Return the client's response to the last entry."""
+        response = self.core._reached.clients.answer_to(CLIENT, self.index)
+        assert response is not None
+        return msgspec.msgpack.decode(response, type=Told)
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ class Setup:
         pbft.ENCODER.encode(Put(b"", b"no key")),
     ],
 )
-def test_what_is_no_operation_changes_nothing_whoever_asks(command: bytes) -> None:
+def test_invalid_operation_changes_nothing_whatever_its_sender(command: bytes) -> None:
     setup = Setup()
     setup.apply(3, command)
     setup.apply(CLIENT, command)
@@ -79,17 +79,17 @@ def test_what_is_no_operation_changes_nothing_whoever_asks(command: bytes) -> No
     assert setup.told().outcome.error
 
 
-def test_a_store_off_a_disk_is_the_one_that_members_had() -> None:
-    """Whoever reads the log later leaves out what they left out."""
+def test_store_replayed_from_disk_matches_the_members_store() -> None:
+    """Replaying the log skips the same invalid entries that the members skipped."""
     setup, store = Setup(), Store()
     entries: list[Record] = []
     apply = setup.doubts.apply
     setup.doubts.apply = lambda entry, of: (entries.append(entry), apply(entry, of))
-    wrong, right = Request(0, Put(b"", b"no key")), Request(0, Put(b"k", b"1"))
+    invalid, right = Request(0, Put(b"", b"no key")), Request(0, Put(b"k", b"1"))
     for client in (3, CLIENT):
         for command in (
             b"\xc1",
-            encode_request(wrong),
+            encode_request(invalid),
             encode_request(right),
             pbft.ENCODER.encode(Put(b"c", b"2")),
             b"\xc1",
@@ -101,7 +101,7 @@ def test_a_store_off_a_disk_is_the_one_that_members_had() -> None:
     assert len(store) == 2
 
 
-def test_an_answer_is_for_whoever_asked_though_another_member_uses_his_number() -> None:
+def test_request_number_reused_by_another_member_does_not_complete_a_request() -> None:
     setup = Setup()
     setup.apply(3, encode_request(Request(7, Put(b"k", b"lie"))))
     assert not setup.finished
@@ -109,7 +109,7 @@ def test_an_answer_is_for_whoever_asked_though_another_member_uses_his_number() 
     assert setup.finished == {7: Outcome(2, count=1)}
 
 
-def test_a_lease_runs_out_by_the_time_that_members_agree_on() -> None:
+def test_lease_expires_by_the_agreed_time() -> None:
     setup = Setup()
     setup.apply(3, encode_request(Request(0, Grant(1000))), time_ms=5000)
     setup.apply(3, encode_request(Request(0, Put(b"k", b"1", lease=1))), time_ms=5000)
@@ -119,7 +119,7 @@ def test_a_lease_runs_out_by_the_time_that_members_agree_on() -> None:
     assert setup.store.get(b"k") is None
 
 
-def test_a_lease_that_is_renewed_lasts_longer_and_can_be_ended_at_once() -> None:
+def test_renewed_lease_lasts_longer_and_can_be_revoked_immediately() -> None:
     setup = Setup()
     setup.apply(3, encode_request(Request(0, Grant(1000))), time_ms=5000)
     setup.apply(3, encode_request(Request(0, Put(b"k", b"1"))), time_ms=5000)
@@ -132,14 +132,14 @@ def test_a_lease_that_is_renewed_lasts_longer_and_can_be_ended_at_once() -> None
     assert not setup.store.leases()
 
 
-def test_only_whoever_renews_a_lease_makes_it_last_longer() -> None:
+def test_only_a_renewal_extends_a_lease() -> None:
     setup = Setup()
     for operation, time_ms in ((Grant(1000), 5000), (Delete(b"nothing"), 5900), (Revoke(1, 0), 6000)):
         setup.apply(3, encode_request(Request(0, operation)), time_ms=time_ms)
     assert not setup.store.leases()
 
 
-def test_a_client_hears_what_a_key_holds() -> None:
+def test_client_can_read_a_key() -> None:
     setup = Setup()
     setup.apply(CLIENT, pbft.ENCODER.encode(Put(b"k", b"1")))
     assert setup.told() == Told(Outcome(1, count=1))
@@ -147,36 +147,36 @@ def test_a_client_hears_what_a_key_holds() -> None:
     assert setup.told() == Told(Outcome(1, count=1), (Held(b"k", b"1", 1),))
 
 
-def test_a_client_that_signs_gets_one_answer_or_why_there_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_signed_request_gets_exactly_one_response_or_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doubts_module, "WAITING_MAX", 2)
-    setup, answers = Setup(), []
+    setup, responses = Setup(), []
     council = Council()
 
     def submit(timestamp: int, *, now_ns: int = 0) -> None:
         request = pbft.ENCODER.encode(council.request(b"x", timestamp=timestamp))
-        setup.doubts.submit(request, answers.append, now_ns)
+        setup.doubts.submit(request, responses.append, now_ns)
 
-    setup.doubts.submit(b"garbage", answers.append, 0)
+    setup.doubts.submit(b"garbage", responses.append, 0)
     submit(1)
     submit(1)
-    assert answers == ["that is no request", "asked again"]
+    assert responses == ["invalid request", "superseded by a retry"]
     unsigned = pbft.ENCODER.encode(pbft.Request(CLIENT, 7, (b"x",)))
-    setup.doubts.submit(unsigned, answers.append, 0)
-    assert answers[2:] == [f"client {CLIENT} is not known here, or did not sign this request"]
+    setup.doubts.submit(unsigned, responses.append, 0)
+    assert responses[2:] == [f"client {CLIENT} is unknown or did not sign this request"]
     submit(2, now_ns=10)
     submit(3)
-    assert answers[3:] == ["2 clients wait already"]
+    assert responses[3:] == ["too many waiting clients: the limit is 2"]
     reply = pbft.Reply(0, CLIENT, 1, 2, b"done")
     for _ in range(2):
         setup.doubts.replied(Replied(reply))
-    assert answers[4:] == [pbft.ENCODER.encode(reply)]
+    assert responses[4:] == [pbft.ENCODER.encode(reply)]
     for late_ns, count in ((9, 0), (10, 1), (10, 1)):
         setup.doubts.expire(REPLY_NS + late_ns)
-        assert answers[5:] == ["no answer in time"] * count
+        assert responses[5:] == ["request timed out"] * count
 
 
-def test_a_member_that_lost_its_promises_says_what_to_do(tmp_path: Path) -> None:
-    """It may have promised what it does not remember."""
+def test_member_with_a_corrupt_log_reports_what_to_do(tmp_path: Path) -> None:
+    """It may have made promises that it no longer remembers."""
 
     def node() -> Node:
         settings = Settings()
@@ -203,7 +203,7 @@ def test_a_member_that_lost_its_promises_says_what_to_do(tmp_path: Path) -> None
 
 
 class OneLies(DoubtingWorld):
-    """Whoever gives the first part of a state gives false ones only, or none."""
+    """A world in which the first member to send a snapshot part sends only false parts, or none."""
 
     liar: NodeId = 0
     lied_ns = 0
@@ -221,12 +221,12 @@ class OneLies(DoubtingWorld):
 
 
 @pytest.mark.parametrize(("is_mute", "within_ms"), [(False, 100), (True, 2500)])
-def test_a_member_that_gets_a_false_state_asks_another_one_at_once(*, is_mute: bool, within_ms: int) -> None:
-    """And soon where nothing comes."""
+def test_member_that_gets_a_false_snapshot_immediately_asks_another(*, is_mute: bool, within_ms: int) -> None:
+    """If it gets nothing, it asks another member after a short timeout."""
     world = OneLies(1, nodes=4, liars=0)
     world.is_mute = is_mute
     world.run(5000 * MS, until=world.leader)
-    machine = next(one for one in world.machines.values() if one is not leading(world))
+    machine = next(candidate for candidate in world.machines.values() if candidate is not leading(world))
     machine.crash()
     for number in range(40):
         ask(world, Put(b"%d" % number, b"x" * 100))

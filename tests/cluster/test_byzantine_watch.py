@@ -1,4 +1,4 @@
-"""What a lying member says to somebody who watches costs him little, and is named."""
+"""A lying member costs a watcher few resources, and its misbehaviour is reported."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ENDLESS = Reply(0, Outcome(0), changes=(Change(1, b"key", None),) * 10)
 
 
 class Liar:
-    """In place of a `Link` to member 1."""
+    """A fake `Link` to member 1 that always returns the same reply."""
 
     is_lost = False
 
@@ -33,25 +33,25 @@ class Liar:
         self.asked = 0
 
     async def ask(self, make: Any) -> Reply:
-        what = make(0).what
-        assert isinstance(what, Vouch)
+        request = make(0).what
+        assert isinstance(request, Vouch)
         self.asked += 1
-        return vouched(what, self._reply, ToyKeys(1, {})) if self._is_signed else self._reply
+        return vouched(request, self._reply, ToyKeys(1, {})) if self._is_signed else self._reply
 
 
 @pytest.mark.parametrize(
     ("liar", "trouble"),
     [
-        (Liar(ENDLESS), "found no end of a revision in 100 bytes"),
-        (Liar(Reply(0, Outcome(7)), is_signed=False), "an answer that it does not vouch for"),
+        (Liar(ENDLESS), "a revision is larger than 100 bytes"),
+        (Liar(Reply(0, Outcome(7)), is_signed=False), "the response is not authenticated"),
         (
             Liar(Reply(0, Outcome(9, error="gone"))),
-            "revision 1 is no longer kept: the oldest one that is, is 9",
+            "revision 1 has been compacted: the oldest available revision is 9",
         ),
         (Liar(Reply(0, None, "no")), "no"),
     ],
 )
-def test_what_is_wrong_with_a_member_is_said_and_it_is_asked_again(
+def test_misbehaving_member_is_reported_and_retried(
     liar: Liar, trouble: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(byzantine_watch, "BEGUN_BYTES_MAX", 100)
@@ -64,15 +64,15 @@ def test_what_is_wrong_with_a_member_is_said_and_it_is_asked_again(
             question=lambda follow: Vouch(follow, CLIENT, liar.asked),
             connect=cast("Any", None),
         )
-        troubles = [await watch._ask(1, cast("Link", liar)) for _ in range(8)]
-        assert trouble in troubles
+        errors = [await watch._ask(1, cast("Link", liar)) for _ in range(8)]
+        assert trouble in errors
         assert reader.course(1).begun_bytes <= 100
         assert reader.believe() == []
 
     run(go())
 
 
-def test_a_member_that_tells_nothing_at_once_is_not_asked_without_end() -> None:
+def test_member_with_instant_empty_responses_is_rate_limited() -> None:
     async def go() -> None:
         liar = Liar(Reply(0, Outcome(7)))
 

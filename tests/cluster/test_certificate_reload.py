@@ -45,9 +45,9 @@ def served(members, authority):
         return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True))
 
 
-async def read(members, tls, patience_s):
+async def read(members, tls, timeout_s):
     async with ClusterClient(
-        NAME, members.places, clock=SystemClock(), tls=tls, patience_s=patience_s
+        NAME, members.places, clock=SystemClock(), tls=tls, patience_s=timeout_s
     ) as client:
         return (await client.get(b"key")).value
 
@@ -96,7 +96,7 @@ def test_unusable_files_are_reported_and_the_old_certificate_stays(start):
     cert, key = members.authority.issue("renewed", dns=name_of(NAME, 1))
     shutil.copy(cert, gateway.config_dir / "own.pem")
     gateway.reload()
-    assert "do not work together" in str(gateway.status())
+    assert "are not a valid pair" in str(gateway.status())
     assert served(members, members.authority) == old
 
     shutil.copy(key, gateway.config_dir / "own.key")

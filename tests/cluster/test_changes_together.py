@@ -1,4 +1,4 @@
-"""Many changes in one frame: each has its own outcome, and is asked for again by itself."""
+"""Each change in a batched frame has its own outcome and is retried individually."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from gateway.core.errors import GatewayError
 
 
 class Link:
-    """Answers with what stands for the key, once for each time that it is asked."""
+    """A fake link that returns the next scripted reply for each request's key."""
 
     def __init__(self, answers: dict[bytes, list[Reply]]) -> None:
         self.answers, self.asked = answers, list[tuple[Ask, ...]]()
         self.leader, self.is_lost = 0, False
         self.pump = SimpleNamespace(drop=lambda _reason: None)
 
-    async def ask_each(self, asks: Any) -> list[Reply]:
-        made = tuple(ask(number) for number, ask in enumerate(asks))
-        self.asked.append(made)
-        return [self.answers[one.what.key].pop(0) for one in made]
+    async def ask_each(self, requests: Any) -> list[Reply]:
+        built = tuple(build(number) for number, build in enumerate(requests))
+        self.asked.append(built)
+        return [self.answers[request.what.key].pop(0) for request in built]
 
-    async def ask(self, ask: Any) -> Reply:
-        return (await self.ask_each([ask]))[0]
+    async def ask(self, build: Any) -> Reply:
+        return (await self.ask_each([build]))[0]
 
 
-def test_what_is_not_answered_is_asked_again_with_the_same_serial() -> None:
-    refused, unknown = Reply(0, Outcome(0, error="no")), Reply(0, None, "it broke", is_unknown=True)
-    link = Link({b"a": [Reply(0, Outcome(7))], b"b": [unknown, Reply(0, Outcome(8))], b"c": [refused],
+def test_unanswered_change_is_retried_with_the_same_serial() -> None:
+    rejected, unknown = Reply(0, Outcome(0, error="no")), Reply(0, None, "it broke", is_unknown=True)
+    link = Link({b"a": [Reply(0, Outcome(7))], b"b": [unknown, Reply(0, Outcome(8))], b"c": [rejected],
                  b"d": [unknown, *[Reply(0, None, "no leader")] * 1000]})  # fmt: skip
 
     async def connect(_member: int) -> Any:
@@ -48,8 +48,8 @@ def test_what_is_not_answered_is_asked_again_with_the_same_serial() -> None:
         assert str(third) == "no"
         assert isinstance(fourth, NoAnswer)
         assert fourth.may_have_happened
-        asked = [(one.session, one.serial) for asks in link.asked for one in asks]
-        assert asked[:4] == [(5, 1), (5, 2), (5, 3), (5, 4)]
-        assert set(asked[4:]) == {(5, 2), (5, 4)}
+        serials = [(request.session, request.serial) for requests in link.asked for request in requests]
+        assert serials[:4] == [(5, 1), (5, 2), (5, 3), (5, 4)]
+        assert set(serials[4:]) == {(5, 2), (5, 4)}
 
     asyncio.run(run())

@@ -1,4 +1,4 @@
-"""What parts of a gateway hear of the cluster: in order, bounded, and told where something is missing."""
+"""Cluster events for subscribers inside a gateway: ordered, bounded, and with a count of missed events."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ __all__ = ["certificates"]
 
 
 @reaches("gateway.cluster.channels.WAITING_MAX")
-def test_who_is_too_slow_loses_the_oldest_and_is_told() -> None:
+def test_slow_subscriber_loses_the_oldest_events_and_is_notified() -> None:
     async def go() -> None:
         channel: Channel[int] = Channel("elect")
         slow, quick = channel.open(), channel.open()
@@ -31,23 +31,23 @@ def test_who_is_too_slow_loses_the_oldest_and_is_told() -> None:
     run(go())
 
 
-def test_a_member_tells_who_leads_and_what_was_decided(tmp_path: Path, certificates: Certificates) -> None:
+def test_member_publishes_elections_and_committed_changes(tmp_path: Path, certificates: Certificates) -> None:
     import asyncio
 
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
             assert member.channels.elect.last == Elected(1, leader=1, term=1, is_us=True)
-            heard = member.channels.replicate.open()
-            own = member.node.members[1]
-            answers: list[object] = []
+            subscription = member.channels.replicate.open()
+            group_member = member.node.members[1]
+            responses: list[object] = []
             now_ns = member._clock.monotonic_ns()
-            own.ask(Put(b"recipe", b"42"), answers.append, now_ns, until_ns=now_ns + 10**10)
+            group_member.ask(Put(b"recipe", b"42"), responses.append, now_ns, until_ns=now_ns + 10**10)
             member.wake()
-            told = await heard.take()
-            assert isinstance(told, Replicated)
-            assert [(one.key, one.revision, one.item and one.item.value) for one in told.changes] == [
-                (b"recipe", 1, b"42")
-            ]
-            assert answers == [Outcome(1, count=1)]
+            event = await subscription.take()
+            assert isinstance(event, Replicated)
+            assert [
+                (change.key, change.revision, change.item and change.item.value) for change in event.changes
+            ] == [(b"recipe", 1, b"42")]
+            assert responses == [Outcome(1, count=1)]
 
     asyncio.run(go())

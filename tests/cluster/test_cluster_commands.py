@@ -1,4 +1,4 @@
-"""`gateway cluster` of one gateway, as people type it: large values, JSON, a store off a disk."""
+"""The `gateway cluster` commands on one gateway: large values, JSON output, and a snapshot from disk."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 
 
 @pytest.mark.long
-def test_values_of_all_sizes_and_the_store_off_the_disk_of_who_is_left(tmp_path: Path) -> None:
+def test_values_of_all_sizes_and_restore_from_a_disk_snapshot(tmp_path: Path) -> None:
     members = Members(tmp_path, 1)
     file, snapshot = tmp_path / "value", tmp_path / "store.snapshot"
     try:
@@ -23,25 +23,25 @@ def test_values_of_all_sizes_and_the_store_off_the_disk_of_who_is_left(tmp_path:
             file.write_text("é" * (size // 2))
             assert "put is done" in members.cluster(1, "put", "recipe/1", "--file", str(file))
             assert members.cluster(1, "get", "recipe/1").rstrip("\n") == file.read_text()
-        for data in (b"x" * (VALUE_BYTES_MAX + 1), b"abc\xff"):  # too long for a value, or no text: a file
+        for data in (b"x" * (VALUE_BYTES_MAX + 1), b"abc\xff"):  # too long or not text, so stored as a file
             file.write_bytes(data)
             assert "put is done" in members.cluster(1, "put", "recipe/1", "--file", str(file))
             members.cluster(1, "get", "recipe/1", "--output", str(tmp_path / "back"))
             assert (tmp_path / "back").read_bytes() == data
         assert "put is done" in members.cluster(1, "put", "recipe/2", "4 & 2 = ü?")
 
-        found = json.loads(members.cluster(1, "get", "recipe/2", "--json"))
-        assert (found["key"], found["value"]) == ("recipe/2", "4 & 2 = ü?")
+        entry = json.loads(members.cluster(1, "get", "recipe/2", "--json"))
+        assert (entry["key"], entry["value"]) == ("recipe/2", "4 & 2 = ü?")
         lines = members.cluster(1, "get", "recipe/*", "--json").splitlines()
         assert [json.loads(line)["key"] for line in lines] == ["recipe/1", "recipe/2"]
 
-        assert "another process holds it" in members.cluster(1, "snapshot", str(snapshot), "--from-disk")
+        assert "locked by another process" in members.cluster(1, "snapshot", str(snapshot), "--from-disk")
         members.gateways[1].kill()
         assert "2 keys at revision 6" in members.cluster(1, "snapshot", str(snapshot), "--from-disk")
         config = str(members.gateways[1].config_dir)
-        assert "is there already: nothing is changed" in members.cluster(1, "restore", str(snapshot), config)
+        assert "already exists, nothing was changed" in members.cluster(1, "restore", str(snapshot), config)
         (members.gateways[1].state / "cluster").rename(tmp_path / "cluster.old")
-        assert "begins with" in members.cluster(1, "restore", str(snapshot), config)
+        assert "starts with" in members.cluster(1, "restore", str(snapshot), config)
         members.launch(1)
         members.leader()
         assert members.cluster(1, "get", "recipe/2").strip() == "4 & 2 = ü?"

@@ -1,4 +1,4 @@
-"""Files up and down over the control socket: larger than any buffer, slow, broken off, refused."""
+"""File uploads and downloads over the control socket: large, slow, interrupted and rejected."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Scenario = Callable[["Store", asyncio.StreamReader, asyncio.StreamWriter], Await
 
 
 class Store(ClusterSource):
-    """Keys in memory, contents in a folder."""
+    """A fake store with keys in memory and file contents in a folder."""
 
     def __init__(self, folder: Path) -> None:
         self.keys: dict[str, str] = {"text": "42"}
@@ -57,7 +57,7 @@ class Store(ClusterSource):
             raise StorageError("it is nowhere")
 
     async def make_room(self) -> None:
-        """There is enough."""
+        """Do nothing: there is always enough space."""
 
 
 def served(folder: Path, scenario: Scenario) -> None:
@@ -89,11 +89,11 @@ async def answer(reader: asyncio.StreamReader) -> tuple[int, dict[str, str], byt
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    while not condition():  # noqa: ASYNC110 - nobody tells
+    while not condition():  # noqa: ASYNC110 - there is no event to wait for
         await asyncio.sleep(0.001)
 
 
-def test_a_file_goes_up_and_down_on_one_connection(tmp_path: Path) -> None:
+def test_file_is_uploaded_and_downloaded_on_one_connection(tmp_path: Path) -> None:
     async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         for _ in range(2):
             writer.write(
@@ -102,7 +102,7 @@ def test_a_file_goes_up_and_down_on_one_connection(tmp_path: Path) -> None:
             code, _, body = await answer(reader)
             assert (code, json.loads(body)["done"]) == (200, "put is done")
             writer.write(head("GET", "a%2Fb"))
-            await asyncio.sleep(0.02)  # who reads slowly holds nothing up, and gets all
+            await asyncio.sleep(0.02)  # a slow reader blocks nothing and gets all the data
             code, fields, body = await answer(reader)
             assert (code, fields["content-type"], body == DATA) == (200, "image/png", True)
             assert fields["etag"] == f'"{hashlib.sha256(DATA).hexdigest()}"'
@@ -120,7 +120,7 @@ def test_a_file_goes_up_and_down_on_one_connection(tmp_path: Path) -> None:
     served(tmp_path, scenario)
 
 
-def test_a_body_of_unknown_length_is_taken(tmp_path: Path) -> None:
+def test_chunked_body_is_accepted(tmp_path: Path) -> None:
     async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(head("PUT", "x", "Transfer-Encoding: chunked"))
         for part in (b"ab", b"\x00\xff"):
@@ -143,20 +143,20 @@ def test_a_body_of_unknown_length_is_taken(tmp_path: Path) -> None:
         ("x" * 1025, ("Content-Length: 1",), 400, "found a key of 1025 bytes"),
     ],
 )
-def test_what_cannot_be_kept_is_refused_before_it_is_sent(
+def test_invalid_upload_is_rejected_before_its_body_is_sent(
     tmp_path: Path, key: str, fields: tuple[str, ...], code: int, why: str
 ) -> None:
     async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(head("PUT", key, "Expect: 100-continue", *fields))
-        found, _, body = await answer(reader)
-        assert (found, why in json.loads(body)["error"]) == (code, True), body
+        status, _, body = await answer(reader)
+        assert (status, why in json.loads(body)["error"]) == (code, True), body
         assert list(store.keys) == ["text"]
 
     served(tmp_path, scenario)
 
 
 @reaches("gateway.cluster.wire.files.FILE_BYTES_MAX")
-def test_one_that_becomes_too_large_or_breaks_off_leaves_nothing(
+def test_oversized_or_interrupted_upload_leaves_no_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "FILE_BYTES_MAX", 1000)
@@ -175,7 +175,7 @@ def test_one_that_becomes_too_large_or_breaks_off_leaves_nothing(
     served(tmp_path, scenario)
 
 
-def test_a_refused_upload_without_a_body_gets_one_response(
+def test_rejected_upload_without_a_body_gets_one_response(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def scenario(_store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""Frames of members and clients, and the sessions that speak them: whatever comes, in bounded memory."""
+"""The frames and sessions of members and clients handle any input in bounded memory."""
 
 from __future__ import annotations
 
@@ -84,15 +84,15 @@ def frames_of(data: list[bytes]) -> list[Frame]:
 
 
 @pytest.mark.parametrize("step", [1, 3, 1000])
-def test_frames_come_out_however_the_stream_is_cut(step: int) -> None:
+def test_frames_are_parsed_however_the_stream_is_split(step: int) -> None:
     stream = b"".join(map(encode_frame, FRAMES))
     reader = FrameReader()
-    found = [frame for at in range(0, len(stream), step) for frame in reader.read(stream[at : at + step])]
-    assert tuple(found) == FRAMES
+    parsed = [frame for at in range(0, len(stream), step) for frame in reader.read(stream[at : at + step])]
+    assert tuple(parsed) == FRAMES
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_frames_or_the_peers_fault(data: bytes) -> None:
+def test_arbitrary_bytes_parse_or_raise_a_protocol_error(data: bytes) -> None:
     for make in (FrameReader(), Receiver(welcome, 0), greeted(), greeted(Greeting(VERSION, "plant"))):
         try:
             make.read(data) if isinstance(make, FrameReader) else make.receive(data, 0)
@@ -101,7 +101,7 @@ def test_any_bytes_are_frames_or_the_peers_fault(data: bytes) -> None:
 
 
 @reaches("gateway.cluster.wire.frames.FRAME_BYTES_MAX")
-def test_a_length_above_the_limit_is_refused_before_its_bytes_come() -> None:
+def test_length_above_the_limit_is_rejected_before_the_body_arrives() -> None:
     with pytest.raises(RemoteProtocolError, match=f"found {FRAME_BYTES_MAX + 1} bytes, expected at most"):
         FrameReader().read((FRAME_BYTES_MAX + 1).to_bytes(4))
 
@@ -109,7 +109,7 @@ def test_a_length_above_the_limit_is_refused_before_its_bytes_come() -> None:
 # Members
 
 
-def test_a_member_greets_then_sends_messages_of_all_groups_in_one_frame() -> None:
+def test_member_sends_hello_then_messages_of_all_groups_in_one_frame() -> None:
     sender = Sender(HELLO)
     sender.connect()
     assert frames_of(sender.to_send(0)) == [HELLO]
@@ -123,7 +123,7 @@ def test_a_member_greets_then_sends_messages_of_all_groups_in_one_frame() -> Non
     assert sender.dropped == 1
 
 
-def test_what_waits_for_a_member_is_bounded_and_lost_with_the_link() -> None:
+def test_send_queue_is_bounded_and_dropped_with_the_link() -> None:
     sender = Sender(HELLO)
     sender.receive(encode_frame(Welcome()), 0)
     half = bytes(QUEUE_BYTES_MAX // 2)
@@ -132,16 +132,16 @@ def test_what_waits_for_a_member_is_bounded_and_lost_with_the_link() -> None:
     assert (sender.waiting_bytes, sender.dropped, sender.to_send(0)) == (0, 3, [])
 
 
-def test_who_is_refused_is_told_why_and_cut_off_with_his_next_word() -> None:
+def test_rejected_peer_gets_the_reason_and_is_disconnected_on_its_next_frame() -> None:
     receiver = Receiver(lambda _: "not you", 0)
     assert receiver.receive(encode_frame(HELLO), 0) == []
-    answer = receiver.to_send(0)
-    assert Sender(HELLO).receive(b"".join(answer), 0) == [Rejected("not you")]
+    response = receiver.to_send(0)
+    assert Sender(HELLO).receive(b"".join(response), 0) == [Rejected("not you")]
     with pytest.raises(RemoteProtocolError, match="found messages, expected nothing more"):
         receiver.receive(encode_frame(Messages(())), 0)
 
 
-def test_another_version_is_refused_by_name() -> None:
+def test_other_protocol_version_is_rejected_with_both_versions() -> None:
     receiver = Receiver(welcome, 0)
     receiver.receive(encode_frame(msgspec.structs.replace(HELLO, version=2)), 0)
     assert frames_of(receiver.to_send(0)) == [Welcome("found version 2 of the members' protocol, expected 1")]
@@ -154,12 +154,13 @@ def test_another_version_is_refused_by_name() -> None:
         (HELLO, HELLO, "messages"),  # replayed
         (HELLO, Part(b"x"), "messages"),
         (HELLO, Asks(()), "messages"),
-        (msgspec.structs.replace(HELLO, size=2), Part(b"xyz"), "parts of a snapshot"),  # more than was said
+        # more than the announced size
+        (msgspec.structs.replace(HELLO, size=2), Part(b"xyz"), "parts of a snapshot"),
         (msgspec.structs.replace(HELLO, size=2), Part(b""), "parts of a snapshot"),
-        (Greeting(VERSION, "plant"), Messages(()), "what a client asks"),
+        (Greeting(VERSION, "plant"), Messages(()), "client requests"),
     ],
 )
-def test_a_frame_out_of_place_ends_the_connection(
+def test_unexpected_frame_ends_the_connection(
     before: Hello | Greeting | None, frame: Frame, expected: str
 ) -> None:
     receiver = Receiver(welcome, 0) if before is None else greeted(before)
@@ -167,12 +168,12 @@ def test_a_frame_out_of_place_ends_the_connection(
         receiver.receive(encode_frame(frame), 0)
 
 
-def test_before_the_hello_only_little_is_kept() -> None:
+def test_frame_size_before_the_hello_is_limited() -> None:
     with pytest.raises(RemoteProtocolError, match=f"at most {HELLO_BYTES_MAX}"):
         Receiver(welcome, 0).receive((HELLO_BYTES_MAX + 1).to_bytes(4), 0)
 
 
-def test_who_connects_and_says_nothing_is_cut_off() -> None:
+def test_peer_that_sends_no_hello_is_disconnected() -> None:
     receiver = Receiver(welcome, 5)
     assert receiver.deadline_ns() == 5 + SILENCE_NS_MAX
     with pytest.raises(RemoteProtocolError, match="found nothing for 10 s, expected a hello"):
@@ -183,7 +184,7 @@ def test_who_connects_and_says_nothing_is_cut_off() -> None:
 # Snapshots
 
 
-def test_a_snapshot_travels_in_parts_and_is_confirmed_once_durable() -> None:
+def test_snapshot_is_sent_in_parts_and_acknowledged_once_durable() -> None:
     data = bytes(range(256)) * (PART_BYTES // 128) + b"rest"
     hello = msgspec.structs.replace(HELLO, group=1, term=4, size=len(data))
     sender, receiver = SnapshotSender(hello, data, 0), Receiver(welcome, 0)
@@ -199,7 +200,7 @@ def test_a_snapshot_travels_in_parts_and_is_confirmed_once_durable() -> None:
     assert sender.receive(b"".join(receiver.to_send(9)), 9) == [SnapshotTaken()]
 
 
-def test_a_snapshot_that_stops_coming_or_is_too_large_is_given_up() -> None:
+def test_stalled_or_oversized_snapshot_is_aborted() -> None:
     hello = msgspec.structs.replace(HELLO, size=100)
     receiver = greeted(hello)
     receiver.receive(encode_frame(Part(b"x")), 7)
@@ -207,24 +208,24 @@ def test_a_snapshot_that_stops_coming_or_is_too_large_is_given_up() -> None:
         receiver.on_deadline(7 + SILENCE_NS_MAX)
     large = Receiver(welcome, 0)
     large.receive(encode_frame(msgspec.structs.replace(HELLO, size=SNAPSHOT_BYTES_MAX + 1)), 0)
-    (told,) = frames_of(large.to_send(0))
-    assert isinstance(told, Welcome)
-    assert "expected at most" in told.refusal
+    (reply,) = frames_of(large.to_send(0))
+    assert isinstance(reply, Welcome)
+    assert "expected at most" in reply.refusal
 
 
 # Clients
 
 
-def test_a_client_asks_and_is_answered_each_in_one_frame() -> None:
+def test_client_requests_and_responses_are_batched_in_one_frame_each() -> None:
     client, receiver = ClientSession("plant"), Receiver(welcome, 0, leader=lambda: 3)
     client.connect()
     receiver.receive(b"".join(client.to_send(0)), 0)
     assert client.receive(b"".join(receiver.to_send(0)), 0) == [Accepted(3)]
-    asks = tuple(Ask(number, Put(b"k", b"v")) for number in (1, 2))
-    for ask in asks:
-        client.ask(ask)
+    requests = tuple(Ask(number, Put(b"k", b"v")) for number in (1, 2))
+    for request in requests:
+        client.ask(request)
     (data,) = client.to_send(0)
-    assert receiver.receive(data, 0) == [Asked(asks)]
+    assert receiver.receive(data, 0) == [Asked(requests)]
     replies = tuple(Reply(number, Outcome(number)) for number in (2, 1))
     for reply in replies:
         receiver.reply(reply)
@@ -235,17 +236,17 @@ def test_a_client_asks_and_is_answered_each_in_one_frame() -> None:
 
 
 @reaches("gateway.cluster.wire.sessions.ASKS_MAX")
-def test_a_client_that_asks_and_does_not_listen_is_cut_off() -> None:
+def test_client_that_does_not_read_its_responses_is_disconnected() -> None:
     receiver = greeted(Greeting(VERSION, "plant"))
-    asks = encode_frame(Asks(tuple(Ask(number, Put(b"k", b"v")) for number in range(ASKS_MAX))))
-    receiver.receive(asks, 0)
+    requests = encode_frame(Asks(tuple(Ask(number, Put(b"k", b"v")) for number in range(ASKS_MAX))))
+    receiver.receive(requests, 0)
     for number in range(ASKS_MAX):
         receiver.reply(Reply(number, None))
-    with pytest.raises(RemoteProtocolError, match="requests without an answer, expected at most"):
-        receiver.receive(asks, 0)
+    with pytest.raises(RemoteProtocolError, match="pending requests, expected at most"):
+        receiver.receive(requests, 0)
 
 
-def test_answers_that_are_too_large_for_one_frame_come_in_several() -> None:
+def test_responses_too_large_for_one_frame_are_split() -> None:
     client, receiver = ClientSession("plant"), greeted(Greeting(VERSION, "plant"))
     client.receive(encode_frame(Welcome()), 0)
     count = FRAME_BYTES_MAX // VALUE_BYTES_MAX + 1
@@ -257,21 +258,21 @@ def test_answers_that_are_too_large_for_one_frame_come_in_several() -> None:
     assert [reply for event in events if isinstance(event, Answered) for reply in event.replies] == replies
 
 
-def test_answers_that_a_client_does_not_take_are_not_kept_without_end() -> None:
+def test_unread_responses_are_bounded() -> None:
     receiver, client = greeted(Greeting(VERSION, "plant")), ClientSession("plant")
     client.receive(encode_frame(Welcome()), 0)
     item, count = Item(bytes(VALUE_BYTES_MAX), 1, 1), REPLIES_BYTES_MAX // VALUE_BYTES_MAX
     for number in range(count + 1):
         receiver.reply(Reply(number, Outcome(1), changes=(Change(1, b"k", item),)))
     receiver.reply(Reply(count + 1, Outcome(2)))
-    told = [
+    replies = [
         reply
         for event in client.receive(b"".join(receiver.to_send(0)), 0)
         if isinstance(event, Answered)
         for reply in event.replies
     ]
-    assert all(reply.changes for reply in told[:count])
-    assert told[count:] == [
-        Reply(count, None, f"{REPLIES_BYTES_MAX} bytes of answers wait already"),
+    assert all(reply.changes for reply in replies[:count])
+    assert replies[count:] == [
+        Reply(count, None, f"response buffer is full: {REPLIES_BYTES_MAX} bytes are already queued"),
         Reply(count + 1, Outcome(2)),
     ]

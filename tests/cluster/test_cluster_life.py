@@ -1,4 +1,4 @@
-"""Members come and go while the cluster works; the one that leads hands over before it stops."""
+"""Members join and leave a running cluster, and the leader transfers leadership before it stops."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 
 
 @pytest.mark.long
-def test_a_fourth_member_joins_by_sighup_the_leader_stops_and_a_member_leaves(tmp_path: Path) -> None:
+def test_member_joins_by_reload_leader_stops_and_member_leaves(tmp_path: Path) -> None:
     members = Members(tmp_path)
     try:
         members.begin()
@@ -32,7 +32,7 @@ def test_a_fourth_member_joins_by_sighup_the_leader_stops_and_a_member_leaves(tm
         assert "member 4 of plant joins members 1, 2, 3" in members.cluster(4, "join", str(fourth.config_dir))
         fourth.start()
         until(lambda: role(members, members.leader(), 4) == "voter", "member 4 has a vote")
-        # On a busy machine somebody else may be about to lead: nobody answers meanwhile.
+        # On a busy machine an election may be in progress, during which requests fail.
         until(
             lambda: members.cluster(4, "get", "recipe").strip() == "42",
             "member 4 knows what was stored before",
@@ -47,7 +47,7 @@ def test_a_fourth_member_joins_by_sighup_the_leader_stops_and_a_member_leaves(tm
         def is_sent_to_the_leader() -> bool:
             new = members.leader()
             other = next(number for number in members.numbers if number != new)
-            return f"member {new} does" in members.cluster(other, "remove", "4")
+            return f"member {new} is the leader" in members.cluster(other, "remove", "4")
 
         until(is_sent_to_the_leader, "another member, also who was away, says who leads")
         if members.leader() == 4:

@@ -1,4 +1,4 @@
-"""Real gateways with mutual TLS, in trouble: what their clients saw must fit some order of events."""
+"""Real gateways with mutual TLS under faults. What their clients observe must be linearisable."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(240)]
 
 
 @pytest.mark.long
-def test_three_members_are_killed_held_and_cut_off_and_nothing_acknowledged_is_lost(
+def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
     tmp_path: Path, background: Background
 ) -> None:
     site = Troubled(tmp_path, background, seed=1)
     try:
         site.run(30)
-        told = site.end()
-        print(told)
-        assert not site.users.faults, told
-        assert site.users.answered > 100, told
-        assert len(site.counts) >= 4, told
+        report = site.end()
+        print(report)
+        assert not site.users.faults, report
+        assert site.users.answered > 100, report
+        assert len(site.counts) >= 4, report
     finally:
         site.members.stop()
     no_tracebacks(site.members.gateways.values())
 
 
 @pytest.mark.long
-def test_five_members_go_on_without_two_whatever_gets_through(tmp_path: Path, background: Background) -> None:
+def test_five_members_survive_partitions_and_packet_loss(tmp_path: Path, background: Background) -> None:
     with network(range(1, 6)) as net:
         members = Members(
             tmp_path, 5, hosts={number: net.host(number) for number in net.numbers}, before=net.before
@@ -74,7 +74,7 @@ def test_five_members_go_on_without_two_whatever_gets_through(tmp_path: Path, ba
 
 
 def new_leader(members: Members) -> int | None:
-    """Of the newest term, where that leader says so itself."""
+    """Return the leader of the newest term, if that member also reports itself as the leader."""
     views = [members.view(number) for number in members.numbers]
     newest = max(views, key=lambda view: int(view.get("term", 0)))
     leader = newest.get("leader")
@@ -82,7 +82,7 @@ def new_leader(members: Members) -> int | None:
 
 
 @pytest.mark.long
-def test_a_member_whose_disk_is_full_hands_the_lead_over_and_catches_up_once_there_is_room(
+def test_leader_with_a_full_disk_steps_down_and_later_catches_up(
     tmp_path: Path, background: Background, small_disk: Path
 ) -> None:
     members = Members(tmp_path)
@@ -94,7 +94,7 @@ def test_a_member_whose_disk_is_full_hands_the_lead_over_and_catches_up_once_the
         users = Users(background, members.client, seed=3)
         users.await_progress(within_s=BACK_S)
         fill(small_disk)
-        for _ in range(3):  # more than the log took ahead
+        for _ in range(3):  # more than the log has preallocated
             asyncio.run(put(members, b"large", bytes(500_000)))
         until(lambda: members.leader() != 1, "another member leads")
         users.await_progress(within_s=BACK_S)
@@ -107,12 +107,12 @@ def test_a_member_whose_disk_is_full_hands_the_lead_over_and_catches_up_once_the
 
 
 def applied(members: Members, number: int) -> int:
-    """How far a member is."""
+    """Return the index of the last entry that a member has applied."""
     return int(members.view(number).get("applied", 0))
 
 
 def fill(disk: Path) -> None:
-    """Leave no room."""
+    """Fill the disk completely."""
     with suppress(OSError), (disk / "ballast").open("wb") as ballast:
         while True:
             ballast.write(b"x" * 65536)

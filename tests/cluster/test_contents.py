@@ -1,4 +1,4 @@
-"""Contents of files on disk: whole under their digest, or not there; parts go on where they were."""
+"""File contents on disk are either complete under their digest or absent, and partial ones can be resumed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DIGEST = hashlib.sha256(DATA).hexdigest()
 REFERENCE = FileReference(DIGEST, len(DATA), "text/csv; charset=utf-8")
 
 
-def test_a_part_goes_on_after_a_restart(tmp_path: Path) -> None:
+def test_partial_file_resumes_after_a_restart(tmp_path: Path) -> None:
     part = Contents(tmp_path / "files", RealFileSystem()).part(REFERENCE)
     part.add(DATA[:2500])
     part.close()
@@ -31,18 +31,18 @@ def test_a_part_goes_on_after_a_restart(tmp_path: Path) -> None:
     assert list(contents.begin()) == [DIGEST]
 
 
-def test_what_was_damaged_is_not_kept(tmp_path: Path) -> None:
+def test_corrupted_content_is_discarded(tmp_path: Path) -> None:
     contents = Contents(tmp_path, RealFileSystem())
     part = contents.part(REFERENCE)
     part.add(DATA[:-1] + b"!")
-    with pytest.raises(StorageError, match="damaged on its way"):
+    with pytest.raises(StorageError, match="corrupted in transit"):
         part.keep(DIGEST)
     assert list(tmp_path.iterdir()) == []
     with pytest.raises(GatewayError, match="expected SHA-256"):
         contents.part(FileReference("../../etc/passwd", 1))
 
 
-def test_what_an_earlier_run_left_goes_and_what_is_under_way_stays(tmp_path: Path) -> None:
+def test_leftovers_of_an_earlier_run_are_removed_but_active_uploads_are_not(tmp_path: Path) -> None:
     Contents(tmp_path, RealFileSystem()).new().add(b"lost")
     contents = Contents(tmp_path, RealFileSystem())
     new = contents.new()
@@ -52,13 +52,13 @@ def test_what_an_earlier_run_left_goes_and_what_is_under_way_stays(tmp_path: Pat
     assert [path.name for path in tmp_path.iterdir()] == [DIGEST]
 
 
-def test_files_leave_room_for_measured_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_space_is_reserved_for_measured_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "FREE_BYTES_MIN", 1 << 60)
-    with pytest.raises(StorageError, match="stay free for measured values"):
+    with pytest.raises(StorageError, match="are reserved for measured values"):
         Contents(tmp_path, RealFileSystem()).new(1)
 
 
-def test_line_of_a_file_says_what_it_is() -> None:
+def test_file_reference_round_trips_through_its_text_form() -> None:
     line = REFERENCE.line()
     assert line == f"file of 6000 bytes, sha256 {DIGEST}, text/csv; charset=utf-8"
     assert FileReference.of(line.encode()) == REFERENCE

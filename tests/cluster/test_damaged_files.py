@@ -51,7 +51,7 @@ def test_damaged_bytes_are_never_returned(tmp_path, damage, was_read):
 
 @asynccontextmanager
 async def cluster_with_file(folder, count):
-    """Yield the members, which all have the file, and a client of member 1 that never gives up."""
+    """Yield the members, which all have the file, and a client of member 1 with a very long timeout."""
     async with asyncio.timeout(patience(60)), Together(folder, count=count) as members:
         members.start()
         await members.led()
@@ -69,28 +69,28 @@ async def cluster_with_file(folder, count):
 @pytest.mark.long
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_without_an_intact_copy_a_read_fails_and_the_file_is_accepted_again(tmp_path, is_deleted):
-    async def story():
+    async def scenario():
         async with cluster_with_file(tmp_path, 1) as (members, client):
             files = members.running[1].files
             path = files.contents.path(FILE.digest)
             path.write_bytes(FLIPPED)
             if is_deleted:
                 path.unlink()
-            with pytest.raises(NoAnswer, match="has the content of this file intact"):
+            with pytest.raises(NoAnswer, match="has an intact copy of this file"):
                 await client.read_file(FILE, 0, FILE.size)
-            await members.until(lambda: "lacks 1 file" in str(files.warnings()), "a warning")
+            await members.until(lambda: "is missing 1 file" in str(files.warnings()), "a warning")
             assert await client.keep_file(FILE, 0, b"") == 0
             assert await client.keep_file(FILE, 0, DATA) is None
             assert await client.read_file(FILE, 0, FILE.size) == DATA
-            await members.until(lambda: "lacks" not in str(files.warnings()), "the end of the warning")
+            await members.until(lambda: "is missing" not in str(files.warnings()), "the warning to clear")
             await members.until(lambda: not path.with_suffix(".damaged").exists(), "the cleanup")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.long
 def test_a_damaged_file_is_replaced_from_another_member(tmp_path):
-    async def story():
+    async def scenario():
         async with cluster_with_file(tmp_path, 3) as (members, client):
             for number in (1, 2):
                 members.running[number].files.contents.path(FILE.digest).write_bytes(FLIPPED)
@@ -101,11 +101,11 @@ def test_a_damaged_file_is_replaced_from_another_member(tmp_path):
             await files.have(FILE)  # as `gateway cluster get` does
             assert files.contents.path(FILE.digest).read_bytes() == DATA
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_damaged_copy_in_a_cache_is_fetched_again_and_a_wrong_size_is_an_error(tmp_path):
-    async def story():
+    async def scenario():
         async with cluster_with_file(tmp_path, 1) as (members, client):
             worker, clock = Worker("files"), SystemClock()
             contents = Contents(tmp_path / "copies", RealFileSystem())
@@ -123,4 +123,4 @@ def test_a_damaged_copy_in_a_cache_is_fetched_again_and_a_wrong_size_is_an_error
             with pytest.raises(NoAnswer, match="is shorter than"):
                 await client.read_file(FileReference(FILE.digest, FILE.size + 1), FILE.size, 1)
 
-    asyncio.run(story())
+    asyncio.run(scenario())

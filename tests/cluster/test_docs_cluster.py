@@ -30,7 +30,7 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"```{language}\n(.*?)```", TEXT, re.DOTALL)
 
 
-def test_the_configurations_load(tmp_path: Path) -> None:
+def test_example_configurations_load(tmp_path: Path) -> None:
     first, commands, cache, pbft = blocks("yaml")
     names = ("ca.pem", "gw1.pem", "gw1.key", "own.secret", "members.public", "station-4.pem", "station-4.key")
     for name in names:
@@ -56,15 +56,20 @@ def test_the_configurations_load(tmp_path: Path) -> None:
     assert (inside.cluster, sorted(inside.members), inside.cert) == ("plant-north", [1, 2, 3], "gw1.pem")
 
 
-def test_the_programs_run(tmp_path: Path, certificates: Certificates) -> None:
+def test_example_programs_run(tmp_path: Path, certificates: Certificates) -> None:
     program, watching, leasing = blocks("python")
     files = certificates.files(client_name_of("plant"))
     expected = {b"recipe/2": b"b"}
-    known: dict[str, Any] = {"ca": files.ca, "cert": files.cert, "key": files.key_file, "expected": expected}
+    namespace: dict[str, Any] = {
+        "ca": files.ca,
+        "cert": files.cert,
+        "key": files.key_file,
+        "expected": expected,
+    }
 
     def define(head: str, text: str) -> Any:
-        exec(f"async def {head}:\n" + textwrap.indent(text, "    "), known)
-        return known[head.partition("(")[0]]
+        exec(f"async def {head}:\n" + textwrap.indent(text, "    "), namespace)
+        return namespace[head.partition("(")[0]]
 
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
@@ -72,9 +77,9 @@ def test_the_programs_run(tmp_path: Path, certificates: Certificates) -> None:
             assert bound is not None
             text = program.replace('"10.0.0.11", 7400', f'"{bound[0]}", {bound[1]}')
             text = text.replace("plant-north", "plant")
-            revision, held = await define("run()", text + "    return revision, held")()
-            assert held.value == b"42"
-            assert revision == held.revision
+            revision, item = await define("run()", text + "    return revision, held")()
+            assert item.value == b"42"
+            assert revision == item.revision
 
             async with client_of(member, certificates, patience_s=20.0) as client:
                 await client.put(b"recipe/1", b"a")

@@ -1,4 +1,4 @@
-"""Real gateways that do not trust each other, and a client that believes none of them alone."""
+"""Real gateways that do not trust each other (PBFT), and a client that trusts no single member."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(240)]
 
 
 @pytest.mark.long
-def test_four_members_go_on_without_the_one_that_leads_and_clients_check_their_answers(
+def test_four_members_survive_the_leader_and_clients_verify_responses(
     tmp_path: Path,
 ) -> None:
     members = Doubters(tmp_path)
@@ -28,16 +28,16 @@ def test_four_members_go_on_without_the_one_that_leads_and_clients_check_their_a
         members.begin()
         leader = members.leader()
         others = tuple(number for number in members.numbers if number != leader)
-        until(lambda: members.view(others[0]).get("survives") == 1, "all of them there", within_s=30)
+        until(lambda: members.view(others[0]).get("survives") == 1, "all members are online", within_s=30)
         asyncio.run(write(members, b"42", *others, rounds=1))
         members.gateways[leader].kill()
         asyncio.run(write_watched(members, b"42", b"43", *others))
 
         config, secret = str(members.gateways[others[0]].config_dir), str(tmp_path / f"{CLIENT}.secret")
-        said = members.ask(config, secret, "recipe")
-        assert said.startswith("43\nmembers "), said
+        output = members.ask(config, secret, "recipe")
+        assert output.startswith("43\nmembers "), output
 
-        members.launch(leader)  # more than a checkpoint was written: it gets the state from others
+        members.launch(leader)  # more than a checkpoint was written, so it needs a state transfer
         until(
             lambda: members.view(leader).get("revision") == members.view(others[0]).get("revision", -1),
             "the same on the one that was gone",
@@ -49,34 +49,34 @@ def test_four_members_go_on_without_the_one_that_leads_and_clients_check_their_a
 
 
 @pytest.mark.long
-def test_seven_members_go_on_without_two_of_them_and_then_without_two_others(
+def test_seven_members_survive_two_failures_and_then_two_others(
     tmp_path: Path, background: Background
 ) -> None:
     members = Doubters(tmp_path, 7)
     try:
         members.begin()
         leader = members.leader()
-        gone = (leader, next(number for number in members.numbers if number != leader))
-        others = tuple(number for number in members.numbers if number not in gone)
+        killed = (leader, next(number for number in members.numbers if number != leader))
+        others = tuple(number for number in members.numbers if number not in killed)
         until(lambda: members.view(others[0]).get("survives") == 2, "all seven are there")
         users = Users(background, lambda: members.client(*others), seed=7, count=3)
         users.await_progress(within_s=30)
-        for number in gone:
+        for number in killed:
             members.gateways[number].kill()
         users.await_progress(within_s=30)
 
         config, secret = str(members.gateways[others[0]].config_dir), str(tmp_path / f"{CLIENT}.secret")
-        said = members.ask(config, secret, "recipe", "43")
-        value, confirmed = said.split("\nmembers ")
-        assert value == "43", said
-        assert len(re.findall(r"\d+", confirmed)) >= 3, said
+        output = members.ask(config, secret, "recipe", "43")
+        value, confirmed = output.split("\nmembers ")
+        assert value == "43", output
+        assert len(re.findall(r"\d+", confirmed)) >= 3, output
 
-        for number in gone:
+        for number in killed:
             members.launch(number)
         until(
-            lambda: all(members.view(number).get("leader") for number in gone), "both are back", within_s=30
+            lambda: all(members.view(number).get("leader") for number in killed), "both are back", within_s=30
         )
-        for number in others[-2:]:  # then a quorum needs the votes of those that came back
+        for number in others[-2:]:  # a quorum now needs the votes of the restarted members
             members.gateways[number].kill()
         users.await_progress(within_s=30)
         for number in others[-2:]:
@@ -94,8 +94,8 @@ def test_seven_members_go_on_without_two_of_them_and_then_without_two_others(
 
 
 @pytest.mark.long
-def test_a_member_that_lost_its_disk_is_replaced_and_the_lead_is_handed_over(tmp_path: Path) -> None:
-    """A quorum of operators says so, each on his own gateway."""
+def test_member_with_a_lost_disk_is_replaced_and_leadership_is_transferred(tmp_path: Path) -> None:
+    """A quorum of operators must request the removal, each on their own gateway."""
     members = Doubters(tmp_path)
     try:
         members.begin()
@@ -119,8 +119,8 @@ def test_a_member_that_lost_its_disk_is_replaced_and_the_lead_is_handed_over(tmp
 
         leader = members.leader()
         heir = next(number for number in (heir, *others) if number != leader)
-        assert "under way" in members.cluster(leader, "transfer", str(heir))
-        until(lambda: members.view(leader).get("leader") == heir, "another one leads, as it was asked for")
+        assert "in progress" in members.cluster(leader, "transfer", str(heir))
+        until(lambda: members.view(leader).get("leader") == heir, "the requested member is the leader")
         asyncio.run(write(members, b"43", leader, 5, rounds=1))
 
         assert members.gateways[heir].stop()[0] == 0
@@ -131,12 +131,12 @@ def test_a_member_that_lost_its_disk_is_replaced_and_the_lead_is_handed_over(tmp
 
 
 def remove(members: Doubters, at: int, number: int) -> None:
-    """As `gateway cluster remove` does."""
-    assert "under way" in change("PUT", "", members.gateways[at].state, do="remove", member=str(number))
+    """Send the same request as `gateway cluster remove`."""
+    assert "in progress" in change("PUT", "", members.gateways[at].state, do="remove", member=str(number))
 
 
 async def write_watched(members: Doubters, before: bytes, value: bytes, *numbers: int) -> None:
-    """`write`, while somebody watches all members from the beginning, and believes none of them alone."""
+    """Like `write`, while a client that trusts no single member watches from the first revision."""
 
     async def watch() -> list[bytes]:
         async with members.doubter() as client, aclosing(client.watch(b"recipe", from_revision=1)) as updates:
@@ -152,11 +152,11 @@ async def write_watched(members: Doubters, before: bytes, value: bytes, *numbers
 
 
 async def write(members: Doubters, value: bytes, *numbers: int, rounds: int = 150) -> None:
-    """By a client who trusts the member that it asks; so many rounds are more than a checkpoint's worth."""
+    """Write through a client that trusts its member. The default `rounds` exceed one checkpoint interval."""
     async with members.client(*numbers) as client:
         for _ in range(rounds):
             await asyncio.gather(*(client.put(b"%d" % number, b"x" * 256) for number in range(4)))
         await client.put(b"recipe", value)
-        held = await client.get(b"recipe")
-        assert held is not None
-        assert held.value == value
+        item = await client.get(b"recipe")
+        assert item is not None
+        assert item.value == value

@@ -1,4 +1,4 @@
-"""Files of some megabytes in the store of three real members, and of a gateway outside."""
+"""Files of several megabytes in the store of three real members, and on a gateway outside the cluster."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def content(seed: int, size: int = MEGABYTES << 20) -> bytes:
     return random.Random(seed).randbytes(size)
 
 
-def ask(gateway: Gateway, *words: str, within_s: float = 120) -> subprocess.CompletedProcess[bytes]:
-    command = [sys.executable, "-m", "gateway.cli.main", "cluster", *words, "--state", str(gateway.state)]
+def ask(gateway: Gateway, *arguments: str, within_s: float = 120) -> subprocess.CompletedProcess[bytes]:
+    command = [sys.executable, "-m", "gateway.cli.main", "cluster", *arguments, "--state", str(gateway.state)]
     return subprocess.run(command, cwd=ROOT, capture_output=True, timeout=within_s, check=False)
 
 
@@ -47,8 +47,8 @@ def members(tmp_path: Path) -> Iterator[Members]:
     no_tracebacks(members.gateways.values())
 
 
-def put(gateway: Gateway, file: Path, *words: str) -> str:
-    done = ask(gateway, "put", KEY, "--file", str(file), *words)
+def put(gateway: Gateway, file: Path, *arguments: str) -> str:
+    done = ask(gateway, "put", KEY, "--file", str(file), *arguments)
     assert not done.returncode, done.stderr
     return done.stdout.decode()
 
@@ -59,7 +59,7 @@ def got(gateway: Gateway) -> str:
     return hashlib.sha256(done.stdout).hexdigest()
 
 
-def test_every_member_has_the_whole_old_or_the_whole_new_file(members: Members, tmp_path: Path) -> None:
+def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_path: Path) -> None:
     file, gateways = tmp_path / "press.pdf", members.gateways
     first, second = content(1), content(2)
     before = {number: peak_kb(gateway) for number, gateway in gateways.items()}
@@ -73,18 +73,18 @@ def test_every_member_has_the_whole_old_or_the_whole_new_file(members: Members, 
         assert peak_kb(gateway) - before[number] < 12_000, "a file is not held in memory"
     assert b"application/pdf" in ask(gateways[2], "get", "manual/*").stdout
 
-    # Killed while the next one is on its way: all have the old one, and then the new one.
+    # Kill a member during the next upload: each member has one complete file, and later the new one.
     file.write_bytes(second)
     command = [sys.executable, "-m", "gateway.cli.main", "cluster", "put", KEY, "--file", str(file)]
     putting = subprocess.Popen(
         [*command, "--state", str(gateways[1].state)], cwd=ROOT, stderr=subprocess.DEVNULL
     )
     folder = gateways[1].state / "cluster-files"
-    until(lambda: any(one.suffix for one in folder.iterdir()), "a part is there")
+    until(lambda: any(path.suffix for path in folder.iterdir()), "a part is there")
     gateways[1].running.send_signal(signal.SIGKILL)
     assert putting.wait(60)
     gateways[1].running.wait()
-    either = {hashlib.sha256(one).hexdigest() for one in (first, second)}
+    either = {hashlib.sha256(data).hexdigest() for data in (first, second)}
     assert got(gateways[2]) in either
     members.launch(1)
     gateways[1].await_log("gateway runs")
@@ -94,8 +94,8 @@ def test_every_member_has_the_whole_old_or_the_whole_new_file(members: Members, 
     assert not list(folder.glob("*.new"))
 
 
-def test_a_gateway_outside_writes_and_reads_over_a_line_that_is_cut(members: Members, tmp_path: Path) -> None:
-    lines = {number: Line(place.host, place.port) for number, place in members.places.items()}
+def test_cache_gateway_writes_and_reads_over_an_interrupted_link(members: Members, tmp_path: Path) -> None:
+    lines = {number: Line(address.host, address.port) for number, address in members.places.items()}
     gateway = outside(members, tmp_path / "outside", lines, write="back", max="100MB", pin=["manual/*"])
     file, data = tmp_path / "press.pdf", content(3, 8 << 20)
     file.write_bytes(data)
@@ -103,8 +103,8 @@ def test_a_gateway_outside_writes_and_reads_over_a_line_that_is_cut(members: Mem
         gateway.start()
         for line in lines.values():
             line.cut()
-        assert "goes to the store" in put(gateway, file)
-        assert got(gateway) == hashlib.sha256(data).hexdigest()  # nobody else has it
+        assert "queued on disk for the store" in put(gateway, file)
+        assert got(gateway) == hashlib.sha256(data).hexdigest()  # no member has it yet
         gateway.running.send_signal(signal.SIGKILL)
         gateway.running.wait()
         gateway.start()
@@ -113,17 +113,18 @@ def test_a_gateway_outside_writes_and_reads_over_a_line_that_is_cut(members: Mem
             line.bytes_a_second = 4 << 20
             line.mend()
 
-        def came() -> int:
+        def transferred() -> int:
             return sum([line.passed for line in lines.values()]) - passed
 
-        until(lambda: came() > len(data) // 3, "a part has gone")
+        until(lambda: transferred() > len(data) // 3, "a part has gone")
         for line in lines.values():
             line.cut()
             line.mend()
         until(lambda: ask(members.gateways[3], "get", KEY).stdout == data, "members have it", within_s=60)
-        assert came() < 1.5 * len(data), "it went on where it was"
+        assert transferred() < 1.5 * len(data), "it went on where it was"
 
-        file.write_bytes(data[::-1])  # the other way: pinned keys come by themselves, and stay
+        # the other direction: pinned keys are fetched automatically and retained
+        file.write_bytes(data[::-1])
         put(members.gateways[2], file)
         digest = hashlib.sha256(data[::-1]).hexdigest()
         until((gateway.state / "cache-files" / digest).exists, "it is here", within_s=60)

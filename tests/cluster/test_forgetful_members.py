@@ -1,4 +1,4 @@
-"""Whoever has forgotten what he promised takes no part: what was acknowledged stays, and people are told."""
+"""A member that has lost its state is excluded. Acknowledged writes survive, and the failure is reported."""
 
 from __future__ import annotations
 
@@ -30,15 +30,17 @@ def _lose_log(members: Together, number: int) -> None:
 @pytest.mark.parametrize(
     ("algorithm", "forget"),
     [
-        pytest.param(algorithm, forget, marks=() if (place + way) % 3 == 0 else pytest.mark.long)
-        for place, algorithm in enumerate(ALL)
-        for way, forget in enumerate([_lose_disk, _put_back, _lose_log])
+        pytest.param(
+            algorithm, lose_state, marks=() if (algorithm_index + loss_index) % 3 == 0 else pytest.mark.long
+        )
+        for algorithm_index, algorithm in enumerate(ALL)
+        for loss_index, lose_state in enumerate([_lose_disk, _put_back, _lose_log])
     ],
 )
-def test_what_was_acknowledged_stays_when_a_member_forgets_it(
+def test_acknowledged_write_survives_a_member_that_loses_its_state(
     tmp_path: Path, algorithm: str, forget: Callable[[Together, int], None]
 ) -> None:
-    """Written while one was away; another one forgot it; who is left must not decide without the third."""
+    """One member misses a write and another loses it. The two must not form a quorum without the third."""
 
     async def go() -> None:
         async with Together(tmp_path, algorithm) as members:
@@ -56,7 +58,7 @@ def test_what_was_acknowledged_stays_when_a_member_forgets_it(
             forget(members, forgetful)
             await members.stop(leader)
             members.start(away, forgetful)
-            await members.until(lambda: members.running[forgetful].failure, "it is told")
+            await members.until(lambda: members.running[forgetful].failure, "it reports the failure")
             failure = members.running[forgetful].failure
             assert failure.endswith("To take part again")
             members.start(leader)
@@ -67,7 +69,7 @@ def test_what_was_acknowledged_stays_when_a_member_forgets_it(
     asyncio.run(go())
 
 
-def test_two_that_lost_their_disks_do_not_begin_anew_beside_the_third(tmp_path: Path) -> None:
+def test_two_members_with_lost_disks_do_not_start_a_new_cluster(tmp_path: Path) -> None:
     async def go() -> None:
         async with Together(tmp_path) as members:
             members.start()
@@ -81,17 +83,21 @@ def test_two_that_lost_their_disks_do_not_begin_anew_beside_the_third(tmp_path: 
             await asyncio.sleep(0.2)
             members.start(leader)
             for number in lost:
-                await members.until(lambda number=number: members.running[number].failure, "it is told")
-            held = members.running[leader].node.members[1]
+                await members.until(
+                    lambda number=number: members.running[number].failure, "it reports the failure"
+                )
+            survivor = members.running[leader].node.members[1]
             assert not members.running[leader].failure
-            assert held.strategy.audit().last > 1, "what the third has is still there"
+            assert survivor.strategy.audit().last > 1, "what the third has is still there"
 
     asyncio.run(go())
 
 
 @pytest.mark.long
-def test_a_copy_waits_for_who_alone_can_know_that_it_is_old(tmp_path: Path) -> None:
-    """Copied and written after the third was away: only the one that is down now remembers."""
+def test_restored_copy_waits_for_the_only_member_that_knows_it_is_stale(tmp_path: Path) -> None:
+    """The copy and the write happen while the third member is down, so only the stopped leader
+    knows of them.
+    """
 
     async def go() -> None:
         async with Together(tmp_path) as members:
@@ -108,9 +114,9 @@ def test_a_copy_waits_for_who_alone_can_know_that_it_is_old(tmp_path: Path) -> N
             members.start(away, forgetful)
             patient = members.running[forgetful]
             await members.until(lambda: patient.admission.awaited == (leader,), "it waits for one only")
-            await members.until(lambda: "was copied or put back" in patient.absence, "it says so")
+            await members.until(lambda: "was copied or restored" in patient.absence, "it says so")
             members.start(leader)
-            await members.until(lambda: patient.failure, "it is told")
+            await members.until(lambda: patient.failure, "it reports the failure")
             assert await members.get(away, "precious") == "42"
 
     asyncio.run(go())
@@ -118,8 +124,8 @@ def test_a_copy_waits_for_who_alone_can_know_that_it_is_old(tmp_path: Path) -> N
 
 @pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["paxos", "zab", "raft", "pbft"])
-def test_all_start_again_with_copies_of_what_they_had(tmp_path: Path, algorithm: str) -> None:
-    """Moved to larger disks: nobody has forgotten anything."""
+def test_all_members_restart_from_copies_of_their_current_state(tmp_path: Path, algorithm: str) -> None:
+    """As after a move to larger disks: no state was lost."""
 
     async def go() -> None:
         async with Together(tmp_path, algorithm) as members:
@@ -135,20 +141,20 @@ def test_all_start_again_with_copies_of_what_they_had(tmp_path: Path, algorithm:
     asyncio.run(go())
 
 
-def test_a_number_of_somebody_else_is_not_taken_again(tmp_path: Path) -> None:
+def test_number_of_a_removed_member_cannot_be_reused(tmp_path: Path) -> None:
     async def go() -> None:
         async with Together(tmp_path) as members:
             members.start()
             leader = await members.led()
             removed = next(number for number in members.numbers if number != leader)
             await members.remove(removed)
-            await members.until(lambda: members.running[removed].failure, "it is told")
+            await members.until(lambda: members.running[removed].failure, "it reports the failure")
             assert (
                 members.running[removed].failure
-                == f"member {removed} was taken out of the cluster. Taken out"
+                == f"member {removed} was removed from the cluster. Taken out"
             )
             await members.stop(removed)
-            members.start(removed)  # as it was
+            members.start(removed)  # with its old state
             await members.until(lambda: members.running[removed].failure, "it is told again")
             await members.stop(removed)
             members.wipe(removed)
@@ -161,8 +167,11 @@ def test_a_number_of_somebody_else_is_not_taken_again(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("writes", [0, 3], ids=["a new copy", "an old copy"])
-def test_of_two_that_run_as_the_same_member_one_is_refused(tmp_path: Path, writes: int) -> None:
-    """A copy that lacks a record is refused by who heard of it, and waits. Else the first one must end."""
+def test_one_of_two_instances_of_the_same_member_is_rejected(tmp_path: Path, writes: int) -> None:
+    """A copy that lacks a record is rejected by members that saw it, and waits.
+
+    Otherwise the original must stop.
+    """
 
     async def go() -> None:
         async with Together(tmp_path) as members:
@@ -177,7 +186,7 @@ def test_of_two_that_run_as_the_same_member_one_is_refused(tmp_path: Path, write
             def is_second_refused() -> bool:
                 return "has forgotten" in f"{second.failure}{second.peers.refusals()}"
 
-            await members.until(lambda: first.failure or is_second_refused(), "one of them is told")
+            await members.until(lambda: first.failure or is_second_refused(), "one instance is rejected")
             assert not (first.failure and second.failure)
             if writes:
                 assert is_second_refused()

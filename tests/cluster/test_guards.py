@@ -1,4 +1,4 @@
-"""What is guarded is changed only by who checks the guard, whichever way somebody tries."""
+"""A guarded key can be changed only by a transaction that checks its guard."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Request, Re
 
 
 class Log:
-    """A store, and an entry for each change."""
+    """A store that applies each operation as the next log entry."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -19,7 +19,7 @@ class Log:
         return self.store.apply(self.store.applied + 1, Request(0, operation))
 
     def again(self) -> None:
-        """As a member that was started again has it."""
+        """Reload the store from its snapshot, as a restarted member does."""
         self.store = Store.decode(self.store.encode())
 
 
@@ -43,7 +43,7 @@ OTHERS = [
 
 
 @pytest.mark.parametrize("operation", OTHERS, ids=repr)
-def test_a_guarded_key_stays(log, operation) -> None:
+def test_guarded_key_cannot_be_changed(log, operation) -> None:
     for _ in range(2):
         before = log.store.revision
         outcome = log(operation)
@@ -52,10 +52,10 @@ def test_a_guarded_key_stays(log, operation) -> None:
         assert log.store.revision == before
         assert log.store.get(b"free") is None
         log.again()
-    assert log(Put(b"recipes/2", b"b")).is_done  # nobody else waits
+    assert log(Put(b"recipes/2", b"b")).is_done  # other keys are not affected
 
 
-def test_who_checks_the_guard_may_change_the_key(log) -> None:
+def test_transaction_that_checks_the_guard_can_change_the_key(log) -> None:
     guard = guard_of(b"recipes/1")
     check = Check(guard, revision=log.store.get(guard).changed)
     assert not log(Transaction((Check(guard, revision=1),), (Put(b"recipes/1", b"b"),))).is_done
@@ -84,5 +84,5 @@ def test_a_locked_key_outlasts_its_lease(log) -> None:
     assert log(Revoke(lease, 0)).error
     assert log.store.get(b"leased") is not None
     log(Delete(guard_of(b"leased")))
-    assert log(Revoke(lease, 0)).is_done, "it is tried again"
+    assert log(Revoke(lease, 0)).is_done, "the revocation is retried"
     assert log.store.get(b"leased") is None

@@ -21,13 +21,13 @@ from gateway.core.decoding import DECODE_ERRORS
 NUMBERS = (0, 127, 128, 256, 1 << 16, 1 << 32, (1 << 63) - 1)
 
 
-def decoded(pieces: object) -> dict[bytes, Item]:
-    return msgspec.msgpack.decode(b"".join(pieces), type=dict[bytes, Item])
+def decoded(chunks: object) -> dict[bytes, Item]:
+    return msgspec.msgpack.decode(b"".join(chunks), type=dict[bytes, Item])
 
 
 @pytest.mark.parametrize("kind", [ItemMap, InsertionOrderItems])
 @pytest.mark.parametrize("seed", range(3))
-def test_it_behaves_like_a_sorted_dict(
+def test_map_behaves_like_a_sorted_dict(
     kind: type[ItemMap], seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, limit in (("LEAF_KEYS", 4), ("LEAF_BYTES", 600), ("CACHE_BYTES", 4000), ("_PIECE_BYTES", 500)):
@@ -54,11 +54,11 @@ def test_it_behaves_like_a_sorted_dict(
             items.extend(more)
             model |= more
         elif action < 0.8:
-            end, found = chance.choice(keys), []
+            end, pairs = chance.choice(keys), []
             for pair in items.range(key, end):
-                found.append(pair)
+                pairs.append(pair)
                 items.get(chance.choice(keys))  # this may flush the cache and split leaves
-            assert found == sorted(
+            assert pairs == sorted(
                 pair for pair in model.items() if key <= pair[0] and (not end or pair[0] < end)
             )
         elif action < 0.82:
@@ -67,16 +67,16 @@ def test_it_behaves_like_a_sorted_dict(
         assert (items.get(key), len(items)) == (model.get(key), len(model))
 
 
-def test_copies_and_encodings_keep_the_state_of_their_moment() -> None:
+def test_copies_and_encodings_are_unaffected_by_later_changes() -> None:
     items = ItemMap()
     for revision in (1, 2):
         for number in range(200):
             items.put(b"%d" % number, Item(b"v", 1, revision))
-    before, copy, pieces = dict(items.range(b"")), items.copy(), items.encode()
+    before, copy, chunks = dict(items.range(b"")), items.copy(), items.encode()
     for number in range(200):
         items.remove(b"%d" % number)
     items.put(b"new", Item(b"v", 3, 3))
-    assert dict(copy) == decoded(pieces) == before
+    assert dict(copy) == decoded(chunks) == before
 
 
 def test_an_entry_takes_little_more_memory_than_its_encoding(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -92,7 +92,7 @@ def test_an_entry_takes_little_more_memory_than_its_encoding(monkeypatch: pytest
     assert used / count < 170  # a dict of items takes 350
 
 
-def test_snapshots_in_the_order_of_creation_are_read_and_kept_for_pbft(
+def test_insertion_order_snapshots_are_read_and_preserved_for_pbft(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(item_maps, "BATCH_KEYS", 16)
@@ -114,7 +114,7 @@ def test_snapshots_in_the_order_of_creation_are_read_and_kept_for_pbft(
 @pytest.mark.parametrize(
     "items", [[], {1: 2}, {b"k": 1}, {b"k": []}, {b"k": [b"v", "x", 1, 0]}, {b"k": [b"v"]}]
 )
-def test_malformed_keys_of_a_snapshot_are_refused(items: object) -> None:
+def test_malformed_snapshot_keys_are_rejected(items: object) -> None:
     with pytest.raises(DECODE_ERRORS):
         Store.decode(msgspec.msgpack.encode((1, 1, items, {}, {})))
 

@@ -59,7 +59,7 @@ def test_an_old_member_joins_a_restored_majority(tmp_path: Path, algorithm: str)
 
 @pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
-def test_a_member_that_was_away_catches_up(tmp_path: Path, algorithm: str) -> None:
+def test_member_that_was_offline_catches_up(tmp_path: Path, algorithm: str) -> None:
     async def run() -> None:
         async with Together(tmp_path, algorithm) as members:
             await run_cluster(members)
@@ -71,7 +71,7 @@ def test_a_member_that_was_away_catches_up(tmp_path: Path, algorithm: str) -> No
                 saved = asyncio.Event()
                 assert members.running[number].member(GROUP).take_snapshot(saved.set)
                 await members.until(saved.is_set, "the snapshot is saved")
-            await members.stop(1, 2)  # after a restart, the log begins behind the snapshot
+            await members.stop(1, 2)  # after a restart, the log starts after the snapshot
             members.start()
             await members.led()
             assert await has_large_keys(members, 3)

@@ -1,4 +1,4 @@
-"""Three gateways hear every command: the one that leads carries it out, and only that one answers."""
+"""Three gateways receive every command. Only the leader executes it and responds."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(120)]
 
 
 @pytest.mark.long
-def test_a_command_is_carried_out_once_whoever_leads(tmp_path: Path, background: Background) -> None:
+def test_command_is_executed_once_across_leader_changes(tmp_path: Path, background: Background) -> None:
     require("paho")
     plant = Plant(background)
     plant.start()
@@ -34,7 +34,7 @@ def test_a_command_is_carried_out_once_whoever_leads(tmp_path: Path, background:
                 gateway.await_connected()
             for number in (1, 2):
                 station.publish("plant/d1/sp/set", {"id": f"c{number}", "v": number})
-                until(lambda number=number: final(station, f"c{number}"), f"an answer to command {number}")  # type: ignore[misc]  # mypy does not infer it
+                until(lambda number=number: final(station, f"c{number}"), f"an answer to command {number}")  # type: ignore[misc]  # mypy cannot infer the lambda
                 leader = members.leader()
                 members.gateways[leader].stop()
                 members.leader()
@@ -51,8 +51,8 @@ def test_a_command_is_carried_out_once_whoever_leads(tmp_path: Path, background:
 
 
 @pytest.mark.long
-def test_the_lead_is_handed_over_on_the_page(tmp_path: Path) -> None:
-    """A quick one, without a cluster, is in tests/console/test_system_pages.py."""
+def test_leadership_is_transferred_in_the_console(tmp_path: Path) -> None:
+    """A faster test without a cluster is in tests/console/test_system_pages.py."""
     members = Members(tmp_path)
     try:
         members.begin()
@@ -63,7 +63,7 @@ def test_the_lead_is_handed_over_on_the_page(tmp_path: Path) -> None:
 
 
 def hand_over(members: Members) -> None:
-    """In a browser, at the console of the member that leads."""
+    """Transfer leadership in a browser, using the leader's console."""
     program = require("chromium")
     require("playwright")
     from playwright.sync_api import sync_playwright
@@ -72,7 +72,7 @@ def hand_over(members: Members) -> None:
     console = Console(members.gateways[leader])
     UserStore(console.gateway.state).add("anna", Role.ADMINISTRATOR, PASSWORD)
     console.start()
-    members.lead(leader)  # still
+    members.lead(leader)  # in case leadership has changed meanwhile
     try:
         with sync_playwright() as playwright:
             chromium = playwright.chromium
@@ -93,6 +93,8 @@ def hand_over(members: Members) -> None:
 
 
 def final(station: PahoListener, identity: str) -> list[Any]:
-    """Answers that say how a command ended."""
-    heard = [one.json for one in station.on("plant/d1/sp/ack")]
-    return [one for one in heard if one["id"] == identity and one["outcome"] != "accepted"]
+    """Return the responses that give a command's final outcome."""
+    responses = [message.json for message in station.on("plant/d1/sp/ack")]
+    return [
+        response for response in responses if response["id"] == identity and response["outcome"] != "accepted"
+    ]

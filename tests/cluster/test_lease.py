@@ -1,4 +1,4 @@
-"""Keys that go when their client does."""
+"""Leased keys are deleted when their client goes away."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = ["certificates"]
 
 
 class Setup:
-    """A store that carries out at once, as long as it is reached."""
+    """A store that applies operations immediately while it is reachable."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -35,14 +35,14 @@ class Setup:
         self.asked.append(operation)
         if not self.is_reached:
             await asyncio.sleep(30)
-            raise NoAnswer("no answer within 30 s")
+            raise NoAnswer("no response within 30 s")
         outcome = self.store.apply(self.store.applied + 1, Request(0, operation))
         if outcome.error:
             raise GatewayError(outcome.error)
         return outcome
 
 
-def test_a_lease_is_renewed_while_its_block_lasts_and_ends_with_it() -> None:
+def test_lease_is_renewed_inside_its_block_and_revoked_on_exit() -> None:
     async def go() -> None:
         setup = Setup()
         async with Lease(9.0, setup.change, clock=LoopClock()) as lease:
@@ -56,7 +56,7 @@ def test_a_lease_is_renewed_while_its_block_lasts_and_ends_with_it() -> None:
     run(go())
 
 
-def test_who_is_cut_off_does_not_believe_that_he_holds_it() -> None:
+def test_disconnected_client_stops_considering_its_lease_held() -> None:
     async def go() -> None:
         setup = Setup()
         async with Lease(9.0, setup.change, clock=LoopClock()) as lease:
@@ -66,7 +66,8 @@ def test_who_is_cut_off_does_not_believe_that_he_holds_it() -> None:
             await asyncio.sleep(0.2)
             assert not lease.is_held
             setup.is_reached = True
-            await setup.change(Revoke(lease.number, renewals=0))  # as whoever leads did meanwhile
+            # as the leader would have done in the meantime
+            await setup.change(Revoke(lease.number, renewals=0))
             await asyncio.sleep(40)
             assert lease.ended == f"there is no lease {lease.number}"
         assert setup.asked[-1] == Renew(lease.number)
@@ -98,16 +99,16 @@ asyncio.run(main(*sys.argv[1:]))
 
 
 @pytest.mark.kills
-def test_a_key_goes_when_its_client_is_killed(tmp_path: Path, certificates: Certificates) -> None:
+def test_key_is_deleted_when_its_client_is_killed(tmp_path: Path, certificates: Certificates) -> None:
     files = certificates.files(client_name_of(NAME))
 
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member, client_of(member, certificates) as client:
             bound = member.incoming.listener.bound
             assert bound is not None
-            words = (NAME, *bound, files.ca, files.cert, files.key_file)
+            arguments = (NAME, *bound, files.ca, files.cert, files.key_file)
             holder = await asyncio.create_subprocess_exec(
-                sys.executable, "-c", PROGRAM, *map(str, words), cwd=ROOT
+                sys.executable, "-c", PROGRAM, *map(str, arguments), cwd=ROOT
             )
             try:
                 seen: list[bytes | None] = []

@@ -1,4 +1,4 @@
-"""When a lease runs out, by the clock of whoever looks after it."""
+"""Lease expiry, measured on the clock of the member that monitors the leases."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from gateway.cluster.wire.commands import Grant, Renew, Request, Revoke
 MS = 1_000_000
 
 
-def test_a_lease_has_its_whole_time_after_each_renewal_and_after_a_change_of_who_looks() -> None:
+def test_lease_gets_its_full_ttl_after_a_renewal_or_a_leader_change() -> None:
     store, leases = Store(), Leases()
     number = store.apply(1, Request(0, Grant(1000))).revision
 
@@ -20,7 +20,7 @@ def test_a_lease_has_its_whole_time_after_each_renewal_and_after_a_change_of_who
     store.apply(2, Request(0, Renew(number)))
     assert [ended(at_ms) for at_ms in (1000, 1999)] == [[], []]
     assert ended(2000) == [Revoke(number, 1)]
-    assert [ended(at_ms) for at_ms in (2001, 2999)] == [[], []], "it is on its way"
+    assert [ended(at_ms) for at_ms in (2001, 2999)] == [[], []], "the revocation is in flight"
     assert ended(3000) == [Revoke(number, 1)], "it got lost"
     leases.forget()
     assert [ended(at_ms) for at_ms in (5000, 5999)] == [[], []]

@@ -1,4 +1,4 @@
-"""Who counts as there: whoever's disk hangs leads no more, and only those who do their part are spare."""
+"""Member health: a leader whose disk hangs steps down, and only working members count as spare."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from tests.cluster.one_process import GROUP, Together
 
 
 class _SlowFile:
-    """Waits with each write while the disk hangs."""
+    """A file whose writes block while the disk hangs."""
 
-    def __init__(self, file: File, goes: threading.Event) -> None:
+    def __init__(self, file: File, is_running: threading.Event) -> None:
         self._file = file
-        self._goes = goes
+        self._goes = is_running
 
     def __getattr__(self, name: str) -> Any:
         if name not in {"close", "pread", "size"}:
@@ -29,7 +29,7 @@ class _SlowFile:
 
 
 class HangingDisk(RealFileSystem):
-    """Hangs without an error from `hang` to `go_on`."""
+    """A file system that blocks without an error between `hang` and `go_on`."""
 
     def __init__(self) -> None:
         self._goes = threading.Event()
@@ -51,7 +51,7 @@ class HangingDisk(RealFileSystem):
 @pytest.mark.parametrize(
     "algorithm", ["raft", "pbft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab"))]
 )
-def test_a_member_whose_disk_hangs_leads_no_more(tmp_path: Path, algorithm: str) -> None:
+def test_leader_with_a_hanging_disk_steps_down(tmp_path: Path, algorithm: str) -> None:
     async def go() -> None:
         disks = {number: HangingDisk() for number in range(1, 5)}
         async with Together(tmp_path, algorithm) as members:
@@ -63,12 +63,12 @@ def test_a_member_whose_disk_hangs_leads_no_more(tmp_path: Path, algorithm: str)
             disks[leader].hang()
             try:
                 await members.put(other, "recipe", "2")
-                if algorithm != "pbft":  # there the others decide without the disk of the one that leads
+                if algorithm != "pbft":  # with PBFT, the others commit without the leader's disk
                     strategy = members.running[other].member(GROUP).strategy
                     await members.until(lambda: strategy.audit().leader not in {0, leader}, "another leads")
                 now = members.running[leader]._clock.monotonic_ns
                 await members.until(
-                    lambda: "its disk has not answered" in now_trouble(members, leader, now()), "said"
+                    lambda: "its disk has not responded" in now_trouble(members, leader, now()), "said"
                 )
             finally:
                 disks[leader].go_on()
@@ -83,22 +83,22 @@ def now_trouble(members: Together, number: int, now_ns: int) -> str:
 
 
 @pytest.mark.long
-def test_spare_members_are_those_that_are_there(tmp_path: Path) -> None:
+def test_only_running_members_count_as_spare(tmp_path: Path) -> None:
     async def go() -> None:
         async with Together(tmp_path) as members:
             members.start()
             leader = await members.led()
-            gone, other = (number for number in members.numbers if number != leader)
+            stopped, other = (number for number in members.numbers if number != leader)
 
             def spare(number: int) -> int:
                 member = members.running[number]
                 return member.standing.spare(member._clock.monotonic_ns())
 
-            await members.until(lambda: spare(leader) == spare(other) == 1, "all are there")
-            await members.stop(gone)
+            await members.until(lambda: spare(leader) == spare(other) == 1, "all members are online")
+            await members.stop(stopped)
             await members.until(lambda: spare(leader) == spare(other) == 0, "one is gone")
-            members.start(gone)
-            await members.until(lambda: spare(leader) == spare(other) == spare(gone) == 1, "it is back")
+            members.start(stopped)
+            await members.until(lambda: spare(leader) == spare(other) == spare(stopped) == 1, "it is back")
 
     asyncio.run(go())
 
@@ -112,9 +112,11 @@ def test_spare_members_are_those_that_are_there(tmp_path: Path) -> None:
         (Members((1, 2, 3, 4, 5)), {1, 2, 3, 4, 9}, False, 1),
         (Members((1, 2, 3, 4)), {1, 2, 3, 4}, True, 1),
         (Members((1, 2, 3, 4, 5, 6, 7)), {1, 2, 3, 4, 5, 6}, True, 1),
-        (Members((1, 2, 3, 4), outgoing=(1, 2, 3)), {1, 2, 4}, False, 0),  # both sets must agree
+        (Members((1, 2, 3, 4), outgoing=(1, 2, 3)), {1, 2, 4}, False, 0),  # both sets need a majority
         (Members((1, 2), outgoing=(1, 2, 3)), {1, 2, 3}, False, 0),
     ],
 )
-def test_so_many_may_fail_still(members: Members, able: set[int], is_doubting: bool, spare: int) -> None:
+def test_number_of_tolerated_failures(
+    members: Members, able: set[int], is_doubting: bool, spare: int
+) -> None:
     assert spare_of(members, able, is_doubting=is_doubting) == spare

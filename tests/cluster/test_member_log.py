@@ -1,4 +1,4 @@
-"""The log of a member gives back what was synced, wherever it is cut or spoiled, or says what it lost."""
+"""A member's log returns what was synced after any truncation or corruption, or reports what it lost."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ def make(
 
 def opened(disk: FaultyFileSystem, **more: Any) -> tuple[MemberLog, list[Found], Loss | None]:
     log = make(disk, **more)
-    found: list[Found] = []
-    loss = log.open(found.append)
-    return log, found, loss
+    recovered: list[Found] = []
+    loss = log.open(recovered.append)
+    return log, recovered, loss
 
 
 def entry(index: int, term: int = 1, data: bytes = b"") -> Record:
@@ -47,19 +47,19 @@ def entry(index: int, term: int = 1, data: bytes = b"") -> Record:
 
 
 def write(log: MemberLog, group: GroupId, *records: Record) -> None:
-    """Durably."""
+    """Append records and wait until they are durable."""
     receipt = log.append(group, records)
     assert log.writer.step()
     log.writer.collect()
     assert receipt.is_committed()
 
 
-def records(found: list[Found], group: GroupId = 1) -> list[Record]:
-    return [one.record for one in found if one.group == group]
+def records(recovered: list[Found], group: GroupId = 1) -> list[Record]:
+    return [item.record for item in recovered if item.group == group]
 
 
 def copy(disk: FaultyFileSystem, path: Path, content: bytes) -> FaultyFileSystem:
-    """The same disk with one file changed."""
+    """Return a copy of the disk with one file replaced."""
     other = FaultyFileSystem()
     other.entries = {name: Inode(bytes(inode.content)) for name, inode in disk.entries.items()}
     other.entries[path] = Inode(content)
@@ -76,52 +76,52 @@ def filled(count: int) -> tuple[FaultyFileSystem, list[Record]]:
     return disk, written
 
 
-def test_what_was_written_is_read_in_order_for_every_group() -> None:
+def test_records_are_read_back_in_order_for_every_group() -> None:
     disk = FaultyFileSystem()
-    log, found, loss = opened(disk)
-    assert (found, loss) == ([], None)
+    log, recovered, loss = opened(disk)
+    assert (recovered, loss) == ([], None)
     for index in range(1, 30):
         write(log, 1 + index % 2, entry(index))
-    _, found, loss = opened(disk)
+    _, recovered, loss = opened(disk)
     assert loss is None
-    assert records(found, 1) == [entry(index) for index in range(2, 30, 2)]
-    assert records(found, 2) == [entry(index) for index in range(1, 30, 2)]
-    assert [one.number for one in found] == list(range(1, 30))
+    assert records(recovered, 1) == [entry(index) for index in range(2, 30, 2)]
+    assert records(recovered, 2) == [entry(index) for index in range(1, 30, 2)]
+    assert [item.number for item in recovered] == list(range(1, 30))
 
 
-def test_a_log_that_is_cut_anywhere_has_all_before_the_cut_and_goes_on() -> None:
-    """As a crash leaves it: nobody was told that what is missing is durable."""
+def test_log_truncated_anywhere_keeps_earlier_records_and_accepts_writes() -> None:
+    """This is what a crash leaves. The missing records were never acknowledged as durable."""
     disk, written = filled(6)
     (path,) = disk.entries
     content = bytes(disk.entries[path].content)
     seen = set()
     for length in range(len(content)):
-        log, found, loss = opened(copy(disk, path, content[:length]), segment_bytes=10_000)
+        log, recovered, loss = opened(copy(disk, path, content[:length]), segment_bytes=10_000)
         assert loss is None, length
-        assert records(found) == written[: len(found)], length
-        seen.add(len(found))
+        assert records(recovered) == written[: len(recovered)], length
+        seen.add(len(recovered))
         write(log, 1, entry(100))
-    assert seen == set(range(len(written) + 1))  # all of it, where only room for more is missing
+    assert seen == set(range(len(written) + 1))  # all records remain if only preallocated space is missing
 
 
 @pytest.mark.long
-def test_each_spoiled_bit_is_noticed_or_in_the_last_write() -> None:
-    """Below what was synced later it is a loss, and never another record."""
+def test_every_flipped_bit_is_detected_or_in_the_last_write() -> None:
+    """Corruption before a later sync is reported as a loss, and never yields a different record."""
     disk, written = filled(4)
     (path,) = disk.entries
     content = bytes(disk.entries[path].content)
-    for place in range(len(content) * 8):
-        spoiled = bytearray(content)
-        spoiled[place // 8] ^= 1 << place % 8
-        _, found, loss = opened(copy(disk, path, bytes(spoiled)), segment_bytes=10_000)
-        assert all(one in written for one in records(found)), place
+    for bit in range(len(content) * 8):
+        corrupted = bytearray(content)
+        corrupted[bit // 8] ^= 1 << bit % 8
+        _, recovered, loss = opened(copy(disk, path, bytes(corrupted)), segment_bytes=10_000)
+        assert all(record in written for record in records(recovered)), bit
         if loss is None:
-            assert records(found) in (written, written[:-1]), place
+            assert records(recovered) in (written, written[:-1]), bit
         else:
-            assert loss.reasons, place
+            assert loss.reasons, bit
 
 
-def test_a_segment_that_is_missing_is_a_loss() -> None:
+def test_missing_segment_is_a_loss() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     for index in range(1, 40):
@@ -133,44 +133,52 @@ def test_a_segment_that_is_missing_is_a_loss() -> None:
     assert "missing" in " ".join(loss.reasons)
 
 
-def test_a_promise_is_known_to_be_the_newest_one() -> None:
+def test_each_record_refers_to_the_newest_promise() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     write(log, 1, Record(Kind.STATE, 0, 1, b"a"), entry(1))
     write(log, 2, entry(1))
     write(log, 1, Record(Kind.STATE, 0, 2, b"b"))
     write(log, 1, entry(2, 2))
-    _, found, _ = opened(disk)
-    assert [(one.number, one.promised) for one in found if one.group == 1] == [(1, 1), (1, 1), (3, 3), (4, 3)]
+    _, recovered, _ = opened(disk)
+    assert [(item.number, item.promised) for item in recovered if item.group == 1] == [
+        (1, 1),
+        (1, 1),
+        (3, 3),
+        (4, 3),
+    ]
 
 
-def test_entries_are_read_back_by_their_index() -> None:
+def test_entries_are_read_back_by_index() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     for index in range(1, 60):
         write(log, 1, entry(index))
         write(log, 2, entry(index, data=b"of the other group"))
-    for again in (log, opened(disk)[0]):
-        assert again.read(1, 7, 9, 1000) == [entry(7), entry(8), entry(9)]
-        assert again.read(1, 1, 59, 1 << 20) == [entry(index) for index in range(1, 60)]
-        assert again.read(1, 20, 59, 1) == [entry(20)]
-        assert again.read(1, 60, 70, 1000) == []
-        assert again.read(3, 1, 5, 1000) == []
+    for reader in (log, opened(disk)[0]):
+        assert reader.read(1, 7, 9, 1000) == [entry(7), entry(8), entry(9)]
+        assert reader.read(1, 1, 59, 1 << 20) == [entry(index) for index in range(1, 60)]
+        assert reader.read(1, 20, 59, 1) == [entry(20)]
+        assert reader.read(1, 60, 70, 1000) == []
+        assert reader.read(3, 1, 5, 1000) == []
 
 
-def test_what_was_written_over_is_read_as_it_is_now() -> None:
+def test_overwritten_entries_are_read_in_their_new_version() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     for index in range(1, 20):
         write(log, 1, entry(index))
     write(log, 1, Record(Kind.TRUNCATE, 5, 2), entry(5, 2, b"new"))
     write(log, 1, entry(6, 2, b"new"))
-    for again in (log, opened(disk)[0]):
-        assert again.read(1, 4, 7, 1000)[:3] == [entry(4), entry(5, 2, b"new"), entry(6, 2, b"new")]
+    for reader in (log, opened(disk)[0]):
+        assert reader.read(1, 4, 7, 1000)[:3] == [entry(4), entry(5, 2, b"new"), entry(6, 2, b"new")]
 
 
-def test_what_a_snapshot_has_is_deleted_and_read_as_gone() -> None:
-    """A segment goes once no group needs any of it; what must outlive that is repeated in each segment."""
+def test_compacted_entries_are_deleted() -> None:
+    """A segment is deleted once no group needs it.
+
+    Records that must outlive it are repeated in each segment.
+    """
     disk = FaultyFileSystem()
     promise = Record(Kind.STATE, 0, 1, b"vote")
     log = make(disk, carry=lambda: [(1, [promise])])
@@ -187,16 +195,16 @@ def test_what_a_snapshot_has_is_deleted_and_read_as_gone() -> None:
     assert len(disk.entries) < files
     assert log.read(1, 1, 59, 1000) == []
     assert log.read(1, 41, 42, 1000) == [entry(41), entry(42)]
-    log.close()  # gives back the room that was taken ahead
+    log.close()  # releases the preallocated space
     assert log.size_bytes == sum(len(inode.content) for inode in disk.entries.values())
-    again, found, loss = opened(disk)
+    reopened, recovered, loss = opened(disk)
     assert loss is None
-    assert promise in records(found)
-    assert again.read(1, 41, 42, 1000) == [entry(41), entry(42)]
+    assert promise in records(recovered)
+    assert reopened.read(1, 41, 42, 1000) == [entry(41), entry(42)]
 
 
-def test_a_promise_outlives_the_segments_that_it_stood_in_wherever_the_power_goes() -> None:
-    """Nothing in them is needed but the promise, and what repeats it is only being written."""
+def test_promise_survives_segment_deletion_and_a_power_cut_at_any_step() -> None:
+    """The old segments are needed only for the promise, and its copy is still being written."""
     promise = Record(Kind.STATE, 0, 1, b"vote")
     for step in range(1, 30):
         disk = FaultyFileSystem()
@@ -212,12 +220,12 @@ def test_a_promise_outlives_the_segments_that_it_stood_in_wherever_the_power_goe
                 log.compact(1, index)
                 log.writer.step()
                 log.writer.collect()
-        _, found, loss = opened(disk.after_crash(step))
+        _, recovered, loss = opened(disk.after_crash(step))
         assert loss is None, step
-        assert promise in records(found), step
+        assert promise in records(recovered), step
 
 
-def test_a_group_begins_again_behind_a_snapshot() -> None:
+def test_group_restarts_its_log_after_a_snapshot() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     write(log, 1, entry(1), entry(2))
@@ -226,17 +234,17 @@ def test_a_group_begins_again_behind_a_snapshot() -> None:
     assert log.read(1, 11, 11, 1000) == [entry(11, 3)]
 
 
-def test_a_spoiled_log_is_replaced_by_what_is_known() -> None:
+def test_corrupt_log_is_replaced_by_the_known_records() -> None:
     disk, _ = filled(6)
     log, _, _ = opened(disk, segment_bytes=10_000)
     log.begin_again([(1, [Record(Kind.STATE, 0, 5, b"still promised")])])
-    _, found, loss = opened(disk)
+    _, recovered, loss = opened(disk)
     assert loss is None
-    assert records(found) == [Record(Kind.STATE, 0, 5, b"still promised")]
+    assert records(recovered) == [Record(Kind.STATE, 0, 5, b"still promised")]
 
 
-def test_a_spoiled_log_is_never_half_replaced() -> None:
-    """What is left of it may look whole: the power goes at each step, and again while that is put right."""
+def test_corrupt_log_is_never_half_replaced() -> None:
+    """Its remains could look intact. The power is cut at each step, and again during the recovery."""
     promise = Record(Kind.STATE, 0, 5, b"still promised")
     outcomes = set()
     for step in range(1, 40):
@@ -257,27 +265,27 @@ def test_a_spoiled_log_is_never_half_replaced() -> None:
         disk.crash_at = step % 5
         with suppress(Crash):
             opened(disk)
-        _, found, loss = opened(disk.after_crash(step + 1))
-        assert loss is not None or records(found) == [promise], step
+        _, recovered, loss = opened(disk.after_crash(step + 1))
+        assert loss is not None or records(recovered) == [promise], step
         outcomes.add(loss is None)
     assert outcomes == {True, False}
 
 
-def test_what_a_killed_program_wrote_is_durable_before_it_counts() -> None:
+def test_records_of_a_killed_process_are_synced_on_open() -> None:
     disk, written = filled(3)
     for inode in disk.entries.values():
         inode.durable = b""
     disk.durable_entries = {}
     opened(disk)
     assert disk.durable_entries == disk.entries
-    _, found, _ = opened(disk)
-    assert records(found) == written
+    _, recovered, _ = opened(disk)
+    assert records(recovered) == written
     disk.sync_error = errno.EIO
-    with pytest.raises(StorageError, match="cannot be synced"):
+    with pytest.raises(StorageError, match="cannot sync"):
         opened(disk)
 
 
-def test_after_a_failed_sync_nothing_more_is_taken() -> None:
+def test_appends_are_rejected_after_a_failed_sync() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     write(log, 1, entry(1))
@@ -290,15 +298,15 @@ def test_after_a_failed_sync_nothing_more_is_taken() -> None:
         log.close()
 
 
-def test_a_full_disk_cannot_begin_again() -> None:
+def test_log_cannot_be_replaced_on_a_full_disk() -> None:
     disk, _ = filled(3)
     log, _, _ = opened(disk)
     disk.room = 0
-    with pytest.raises(StorageError, match="it is full"):
+    with pytest.raises(StorageError, match="the disk is full"):
         log.begin_again([(1, [entry(1)])])
 
 
-def test_a_disk_that_cannot_be_read_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_error_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     disk, _ = filled(3)
     log, _, _ = opened(disk)
 
@@ -306,11 +314,11 @@ def test_a_disk_that_cannot_be_read_says_so(monkeypatch: pytest.MonkeyPatch) -> 
         raise OSError(errno.EIO, "Input/output error", str(path))
 
     monkeypatch.setattr(FaultyFileSystem, "open_read", refuse)
-    with pytest.raises(StorageError, match="cannot be read"):
+    with pytest.raises(StorageError, match="cannot read"):
         log.read(1, 1, 2, 1000)
 
 
-def test_segments_that_nobody_needs_go_as_soon_as_the_next_one_has_what_was_promised() -> None:
+def test_unneeded_segments_are_deleted_once_the_next_one_has_the_promise() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk, carry=lambda: [(1, [Record(Kind.STATE, 0, 1, b"vote")])])
     segments = {segment.name for segment in log._log.segments()}
@@ -321,12 +329,12 @@ def test_segments_that_nobody_needs_go_as_soon_as_the_next_one_has_what_was_prom
         segments |= {segment.name for segment in log._log.segments()}
         assert len(log._log.segments()) == len(log._tops) == len(log._places[1]) == 1
         log.compact(1, index)
-    log, found, _ = opened(disk)
-    assert records(found)[0] == Record(Kind.STATE, 0, 1, b"vote")
+    log, recovered, _ = opened(disk)
+    assert records(recovered)[0] == Record(Kind.STATE, 0, 1, b"vote")
 
 
-def test_places_in_memory_do_not_grow_with_entries() -> None:
-    """Of small entries a few thousand stand between two places that are remembered."""
+def test_in_memory_index_is_sparse() -> None:
+    """With small entries, thousands lie between two indexed positions."""
     log, _, _ = opened(FaultyFileSystem(), segment_bytes=1 << 20)
     for index in range(1, 2000):
         log.append(1, [entry(index)])
@@ -336,8 +344,8 @@ def test_places_in_memory_do_not_grow_with_entries() -> None:
     assert len(log._places[1]) < 20
 
 
-def test_nothing_behind_a_hole_in_the_last_write_counts() -> None:
-    """A disk writes pieces in any order: of what was never acknowledged, only the beginning is a log."""
+def test_records_after_a_hole_in_the_last_write_are_ignored() -> None:
+    """A disk writes blocks in any order, so only a prefix of an unacknowledged write is valid."""
     disk, written = filled(3)
     log, _, _ = opened(disk, segment_bytes=10_000)
     for index in range(3, 7):
@@ -348,12 +356,12 @@ def test_nothing_behind_a_hole_in_the_last_write_counts() -> None:
     for index in range(3, 7):
         hole = content.index(entry(index).data)
         torn = content[:hole] + bytes(8) + content[hole + 8 :]
-        _, found, loss = opened(copy(disk, path, torn), segment_bytes=10_000)
+        _, recovered, loss = opened(copy(disk, path, torn), segment_bytes=10_000)
         assert loss is None
-        assert records(found) == [*written, *map(entry, range(3, index))]
+        assert records(recovered) == [*written, *map(entry, range(3, index))]
 
 
-def test_the_last_entry_that_was_written_over_is_read_as_it_is_now() -> None:
+def test_overwritten_last_entry_is_read_in_its_new_version() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk, segment_bytes=10_000)
     write(log, 1, *map(entry, range(1, 6)))
@@ -365,17 +373,17 @@ def test_the_last_entry_that_was_written_over_is_read_as_it_is_now() -> None:
             assert reader.read(1, index, index, 1000) == expected[-1:]
 
 
-def test_what_was_promised_before_a_restart_is_named_by_what_is_written_after_it() -> None:
-    """Else nobody would notice that the promise is lost."""
+def test_records_after_a_restart_refer_to_the_earlier_promise() -> None:
+    """Otherwise the loss of the promise could not be detected."""
     disk, _ = filled(2)
     for index in (2, 3):
         log, _, _ = opened(disk, segment_bytes=10_000)
         write(log, 1, entry(index))
-    _, found, _ = opened(disk, segment_bytes=10_000)
-    assert [one.promised for one in found] == [1, 1, 1, 1]
+    _, recovered, _ = opened(disk, segment_bytes=10_000)
+    assert [item.promised for item in recovered] == [1, 1, 1, 1]
 
 
-def test_no_file_stays_open(tmp_path: Path) -> None:
+def test_no_file_descriptor_leaks(tmp_path: Path) -> None:
     def count() -> int:
         return len(list(Path("/proc/self/fd").iterdir()))
 
@@ -397,21 +405,21 @@ def test_no_file_stays_open(tmp_path: Path) -> None:
         assert count() == at_first
 
 
-def test_much_is_written_at_once_in_records_that_can_be_read() -> None:
+def test_large_append_is_split_into_readable_records() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk, segment_bytes=1 << 30)
     written = [entry(index, data=bytes(1 << 20)) for index in range(1, 19)]
     write(log, 1, *written)
-    _, found, loss = opened(disk, segment_bytes=1 << 30)
-    assert (loss, records(found)) == (None, written)
+    _, recovered, loss = opened(disk, segment_bytes=1 << 30)
+    assert (loss, records(recovered)) == (None, written)
 
 
-def test_a_promise_counts_where_something_behind_the_loss_says_that_it_was_the_newest() -> None:
-    """The fold of the group does not matter here: it refuses what it likes."""
+def test_promise_is_valid_if_a_record_after_the_loss_names_it_as_newest() -> None:
+    """The group's fold is irrelevant here, and may reject any record."""
     reading = _Reading({1: PaxosAlgorithm(Settings()).fold(Members((1, 2, 3)))})
     assert reading.promise_of(1, Loss(0, ("everything is gone",))) is None
     promise = Record(Kind.STATE, 0, 5)
     reading.take(Found(1, promise, 3, 3))
-    for after, promised, known in ((3, 3, None), (2, 3, promise), (2, 4, None)):
+    for after, promised, expected in ((3, 3, None), (2, 3, promise), (2, 4, None)):
         reading.take(Found(1, Record(Kind.TRUNCATE, 9, 0), 3, promised))
-        assert reading.promise_of(1, Loss(after, ("a hole",))) == known, (after, promised)
+        assert reading.promise_of(1, Loss(after, ("a hole",))) == expected, (after, promised)

@@ -1,4 +1,4 @@
-"""Real gateways that agree by Paxos or Zab, and a store that goes from one algorithm to the next."""
+"""Real gateways that use Paxos or Zab, and migration of a store from one algorithm to another."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.cluster.members import Members
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(120)]  # each has a cluster
+pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(120)]  # each test starts a cluster
 
 
 @pytest.mark.parametrize("algorithm", ["paxos", "zab"])
@@ -34,22 +34,22 @@ def test_a_write_survives_the_death_of_the_leader(tmp_path: Path, algorithm: str
     no_tracebacks(members.gateways.values())
 
 
-def test_a_write_that_was_refused_for_want_of_a_leader_can_be_asked_again(tmp_path: Path) -> None:
+def test_write_rejected_without_a_leader_can_be_retried(tmp_path: Path) -> None:
     members = Members(tmp_path, algorithm="paxos")
     try:
         members.begin()
         for number in (2, 3):
             members.hold(number)
-        until(lambda: not members.view(1).get("leader"), "nobody leads")
-        refused = say("cluster", "put", "recipe", "1", "--state", str(members.gateways[1].state))
-        assert (refused.returncode, "nobody leads now" in refused.stderr) == (1, True)
+        until(lambda: not members.view(1).get("leader"), "there is no leader")
+        rejected = say("cluster", "put", "recipe", "1", "--state", str(members.gateways[1].state))
+        assert (rejected.returncode, "there is no leader" in rejected.stderr) == (1, True)
         threading.Timer(2, members.release, [2]).start()
         assert "done" in members.cluster(1, "put", "recipe", "42")
     finally:
         members.stop()
 
 
-def test_a_store_moves_to_another_algorithm_by_a_snapshot(tmp_path: Path) -> None:
+def test_store_migrates_to_another_algorithm_through_a_snapshot(tmp_path: Path) -> None:
     members = Members(tmp_path, 1, algorithm="raft")
     gateway, file = members.gateways[1], tmp_path / "store.snapshot"
     config = str(gateway.config_dir)
@@ -61,7 +61,7 @@ def test_a_store_moves_to_another_algorithm_by_a_snapshot(tmp_path: Path) -> Non
             gateway.kill()
             members.configure(1, algorithm=algorithm)
             (gateway.state / "cluster").rename(tmp_path / f"before-{algorithm}")
-            assert "begins with" in members.cluster(1, "restore", str(file), config)
+            assert "starts with" in members.cluster(1, "restore", str(file), config)
             members.launch(1)
             members.leader()
             assert members.cluster(1, "get", "recipe") == "42\n"

@@ -1,4 +1,6 @@
-"""A state travels in parts: only those that differ, each checked, from whoever answers."""
+"""A snapshot is transferred in parts: only those that differ, each verified, from any member
+that responds.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ def state(index: int, text: bytes) -> bytes:
 
 
 class Site:
-    """Members 1 to 3 have snapshots; member 4 takes those of which it hears `true`."""
+    """Members 1 to 3 have snapshots. Member 4 accepts only the one that matches `true`."""
 
     def __init__(self, true: bytes, own: bytes | None = None) -> None:
         self.true = cut(true, PART)[0]
@@ -35,7 +37,7 @@ class Site:
         self.said: list[tuple[NodeId, PartMessage]] = []
         self.way: deque[tuple[NodeId, NodeId, PartMessage]] = deque()
         self.now_ns = 0
-        self.sought = 0  # how often another member should offer its state
+        self.sought = 0  # how often an offer from another member was requested
         self.parts = {node: self._make(node) for node in self.snapshots}
 
     def _make(self, node: NodeId) -> Parts:
@@ -70,7 +72,7 @@ class Site:
         return [message for _, message in self.said if isinstance(message, GotPart)]
 
 
-def test_a_state_arrives_whole_a_few_parts_at_a_time() -> None:
+def test_snapshot_arrives_complete_a_few_parts_at_a_time() -> None:
     text = bytes(range(256)) * 2
     site = Site(state(7, text))
     site.parts[1].offer(4, 0)
@@ -80,7 +82,7 @@ def test_a_state_arrives_whole_a_few_parts_at_a_time() -> None:
     assert len(site.got()) == len(site.true.digests) > 2 * ASKED_MAX
 
 
-def test_only_what_differs_travels() -> None:
+def test_only_differing_parts_are_transferred() -> None:
     before, after = b"a" * 95 + b"old" + b"z" * 302, b"a" * 95 + b"new" + b"z" * 302
     site = Site(state(7, after), state(3, before))
     site.parts[1].offer(4, 3)
@@ -89,7 +91,7 @@ def test_only_what_differs_travels() -> None:
     assert [message.number for message in site.got()] == [0, 10], "the header, and where `new` stands"
 
 
-def test_whoever_gives_a_false_part_is_asked_for_nothing_more() -> None:
+def test_member_that_sends_a_false_part_is_not_asked_again() -> None:
     site = Site(state(7, bytes(100)[:50] + bytes(range(50))))
     for node in (1, 2):
         site.parts[node].offer(4, 0)
@@ -99,7 +101,7 @@ def test_whoever_gives_a_false_part_is_asked_for_nothing_more() -> None:
     assert len(true) == len(site.true.digests), "each part once"
 
 
-def test_whoever_does_not_answer_is_passed_over() -> None:
+def test_unresponsive_member_is_skipped() -> None:
     site = Site(state(7, bytes(range(100))))
     for node in (1, 2):
         site.parts[node].offer(4, 0)
@@ -107,13 +109,13 @@ def test_whoever_does_not_answer_is_passed_over() -> None:
     site.way.clear()
     for sender, to, message in outlines:
         site.parts[to].step(sender, message, 0)
-    site.way.clear()  # what member 1 was asked for got lost
+    site.way.clear()  # the request to member 1 is lost
     site.wait(PATIENCE_NS)
     site.settle(silent=1)
     assert site.taken == [(2, site.snapshots[2])]
 
 
-def test_a_state_that_nobody_vouches_for_is_not_asked_for() -> None:
+def test_unverified_snapshot_is_not_requested() -> None:
     site = Site(state(7, b"true"))
     site.snapshots[1] = state(7, b"false")
     site.parts[1].offer(4, 0)
@@ -122,8 +124,8 @@ def test_a_state_that_nobody_vouches_for_is_not_asked_for() -> None:
     assert not site.got()
 
 
-def test_a_newer_state_takes_over_what_came_of_the_one_before() -> None:
-    """Member 1 is gone in the middle; what it gave is not asked for again."""
+def test_newer_snapshot_reuses_the_parts_already_received() -> None:
+    """Member 1 fails halfway. The parts that it sent are not requested again."""
     site = Site(state(7, bytes(range(250))))
     site.parts[1].offer(4, 0)
     for _ in range(5):
@@ -143,7 +145,7 @@ def test_a_newer_state_takes_over_what_came_of_the_one_before() -> None:
     assert not {1, 2} & set(numbers)
 
 
-def test_a_snapshot_is_given_while_somebody_wants_it_though_there_is_a_newer_one() -> None:
+def test_offered_snapshot_is_served_for_a_while_despite_a_newer_one() -> None:
     site = Site(state(7, b"seven"))
     site.parts[1].offer(4, 0)
     site.snapshots[1] = state(8, b"eight")
@@ -156,18 +158,18 @@ def test_a_snapshot_is_given_while_somebody_wants_it_though_there_is_a_newer_one
     assert [message.index for _, _, message in site.way] == [8]
 
 
-def test_parts_of_what_is_not_offered_are_not_given() -> None:
+def test_parts_of_a_snapshot_that_was_not_offered_are_not_served() -> None:
     site = Site(state(7, b"true"))
     for _ in range(2):
         for index in (6, 7, 8):
             site.parts[1].step(4, WantParts(index, (0,)), 0)
-        given = [message.index for _, _, message in site.way if isinstance(message, GotPart)]
+        served = [message.index for _, _, message in site.way if isinstance(message, GotPart)]
         site.way.clear()
         site.parts[1].offer(4, 0)
-    assert given == [7]
+    assert served == [7]
 
 
-def test_parts_that_nobody_asked_for_end_nothing() -> None:
+def test_unsolicited_parts_do_not_abort_a_transfer() -> None:
     site = Site(state(7, b"true"))
     site.parts[4].step(1, GotPart(7, 0, b"unasked"), 0)
     site.parts[1].offer(4, 0)
@@ -175,7 +177,7 @@ def test_parts_that_nobody_asked_for_end_nothing() -> None:
     assert site.taken == [(1, state(7, b"true"))]
 
 
-def test_after_a_liar_another_member_is_asked_at_once_and_he_never_again() -> None:
+def test_liar_is_replaced_immediately_and_never_asked_again() -> None:
     site = Site(state(7, b"true"))
     for _ in range(3):
         site.parts[1].offer(4, 0)
@@ -194,17 +196,17 @@ def test_after_a_liar_another_member_is_asked_at_once_and_he_never_again() -> No
     assert site.taken == [(2, state(8, b"true"))]
 
 
-def test_one_more_who_has_it_is_asked_at_once_where_nobody_answers() -> None:
+def test_new_offer_is_used_immediately_if_no_member_responds() -> None:
     site = Site(state(7, b"true"))
     site.parts[1].offer(4, 0)
     site.settle(silent=4)
-    site.wait(PATIENCE_NS)  # nobody else has it, so that member 1 is asked again
+    site.wait(PATIENCE_NS)  # no other member has it, so member 1 is asked again
     site.parts[2].offer(4, 0)
     site.settle(silent=1)
     assert site.taken == [(2, state(7, b"true"))]
 
 
-def test_a_member_that_offers_its_state_and_gives_nothing_keeps_out_no_other() -> None:
+def test_member_that_offers_but_sends_nothing_does_not_block_others() -> None:
     site = Site(state(7, b"true"))
     for _ in range(4):
         site.parts[1].offer(4, 0)
@@ -218,7 +220,7 @@ def test_a_member_that_offers_its_state_and_gives_nothing_keeps_out_no_other() -
     assert site.taken == [(2, state(8, b"newer"))]
 
 
-def test_one_state_is_taken_after_the_other_and_late_parts_make_no_liar() -> None:
+def test_consecutive_snapshots_are_accepted_and_late_parts_are_not_lies() -> None:
     site = Site(state(7, b"seven"))
     site.parts[1].offer(4, 0)
     site.settle()
@@ -233,7 +235,7 @@ def test_one_state_is_taken_after_the_other_and_late_parts_make_no_liar() -> Non
     assert site.sought == 0
 
 
-def test_a_snapshot_is_kept_as_long_as_somebody_asks_for_it_and_parts_that_it_has_not_are_not_given() -> None:
+def test_snapshot_is_retained_while_requested_and_unknown_parts_are_not_served() -> None:
     site = Site(state(7, b"true"))
     site.wait(5 * KEPT_NS)
     site.parts[1].offer(4, 0)
@@ -249,21 +251,21 @@ def test_a_snapshot_is_kept_as_long_as_somebody_asks_for_it_and_parts_that_it_ha
     site.snapshots[2] = None
     site.way.clear()
     site.parts[2].offer(4, 0)
-    assert not site.way, "it has none"
+    assert not site.way, "it has no snapshot"
 
 
-def test_whoever_was_asked_has_its_time_to_answer() -> None:
+def test_each_member_gets_the_full_timeout_to_respond() -> None:
     site = Site(state(7, b"true"))
     for node in (1, 2, 3):
         site.parts[node].offer(4, 0)
     site.settle(silent=4)
-    for for_ns, asked in ((PATIENCE_NS - 1, 0), (1, 1), (PATIENCE_NS - 1, 0), (1, 1)):
+    for for_ns, requests in ((PATIENCE_NS - 1, 0), (1, 1), (PATIENCE_NS - 1, 0), (1, 1)):
         site.way.clear()
         site.wait(for_ns)
-        assert len(site.way) == asked
+        assert len(site.way) == requests
 
 
-def test_a_part_that_comes_right_after_all_from_a_liar_who_is_alone_is_kept() -> None:
+def test_correct_part_from_a_liar_is_kept_if_it_is_the_only_source() -> None:
     site = Site(state(7, b"true"))
     site.parts[1].offer(4, 0)
     site.settle(silent=4)
@@ -277,8 +279,8 @@ def test_a_part_that_comes_right_after_all_from_a_liar_who_is_alone_is_kept() ->
     assert site.taken == [(2, state(7, b"true"))]
 
 
-def test_a_state_that_is_on_its_way_gives_way_to_no_newer_one_as_long_as_parts_come() -> None:
-    """Else a member that is slow would never get any."""
+def test_progressing_transfer_is_not_abandoned_for_a_newer_snapshot() -> None:
+    """Otherwise a slow member would never complete a transfer."""
     site = Site(state(7, bytes(range(100))))
     site.parts[1].offer(4, 0)
     sender, _, message = site.way.popleft()
@@ -289,14 +291,14 @@ def test_a_state_that_is_on_its_way_gives_way_to_no_newer_one_as_long_as_parts_c
     assert site.taken == [(1, site.snapshots[1])]
 
 
-def test_nobody_is_asked_for_ever() -> None:
+def test_retries_are_bounded() -> None:
     site = Site(state(7, b"true"))
     site.parts[1].offer(4, 0)
     site.settle(silent=4)
-    asked = 0
+    requests = 0
     for _ in range(3 * KEPT_NS // PATIENCE_NS):
         site.wait(PATIENCE_NS)
-        asked += len(site.way)
+        requests += len(site.way)
         site.way.clear()
-    assert asked == 1
+    assert requests == 1
     assert site.parts[4]._getting is None

@@ -1,4 +1,4 @@
-"""Who watches and trusts no single member believes what is true, whatever one of four says."""
+"""A watcher that trusts no single member accepts only true updates, whatever one of four members sends."""
 
 from __future__ import annotations
 
@@ -35,22 +35,22 @@ LIES = st.one_of(
     st.lists(st.tuples(st.integers(1, 4), st.integers(0, 10)), max_size=60),
     st.lists(LIES, min_size=1, max_size=60),
 )
-def test_whatever_one_of_four_says_what_is_believed_is_true(
+def test_only_true_updates_are_accepted_with_one_liar_of_four(
     changes: list[tuple[Any, ...]], turns: list[tuple[int, int]], lies: list[Update]
 ) -> None:
-    """Member 4 lies; the others are asked in any order, and are behind as it happens."""
+    """Member 4 lies. The others are queried in any order and lag by arbitrary amounts."""
     stores = [Store()]
     for count in range(1, len(changes) + 1):
         stores.append(Store())
-        apply(stores[-1], *(Transaction((), one) for one in changes[:count]))
+        apply(stores[-1], *(Transaction((), operations) for operations in changes[:count]))
     truth = [update for update in hear(stores[-1], Course(*ALL, after=0)) if update.changes]
     reader = QuorumReader((1, 2, 3, 4), *ALL, after=0, faults=1)
     believed: list[Update] = []
-    for turn, (node, count) in enumerate(turns + [(node, 10) for node in (1, 2, 3)] * len(changes)):
+    for step, (node, count) in enumerate(turns + [(node, 10) for node in (1, 2, 3)] * len(changes)):
         if reader.is_ahead(node):
             continue
         if node == 4:
-            lie = lies[turn % len(lies)]
+            lie = lies[step % len(lies)]
             reader.course(4).after = max(reader.course(4).after, lie.revision)
             reader.hear(4, [lie])
         else:
@@ -62,23 +62,26 @@ def test_whatever_one_of_four_says_what_is_believed_is_true(
     assert reader.after == stores[-1].revision
 
 
-def test_members_that_keep_too_little_are_outvoted_by_those_that_keep_more() -> None:
+def test_members_with_short_history_are_outvoted_by_those_with_more() -> None:
     reader = QuorumReader((1, 2, 3, 4), *ALL, after=4, faults=1)
-    told = []
+    reported = []
     for node, oldest in ((4, 90), (1, 30), (2, 20)):
         reader.forget(node, oldest=oldest)
-        told.append(reader.oldest())
-    assert told == [0, 0, 20]
+        reported.append(reader.oldest())
+    assert reported == [0, 0, 20]
 
 
-def test_an_answer_is_vouched_for_to_one_client_and_one_question(tmp_path: Path) -> None:
+def test_response_is_authenticated_for_one_client_and_one_request(tmp_path: Path) -> None:
     keys = rings(tmp_path)
     client = keys["client-recipes"]
-    what = Vouch(Follow(b"k", b"", 0), number_of("client-recipes"), 7)
-    reply = vouched(what, Reply(3, Outcome(5), changes=(Change(4, b"k", None),)), keys["member-1"])
-    assert is_vouched(what, reply, 1, client)
-    assert not is_vouched(what, reply, 2, client)
-    assert not is_vouched(msgspec.structs.replace(what, timestamp=8), reply, 1, client)
-    assert not is_vouched(what, msgspec.structs.replace(reply, outcome=Outcome(9)), 1, client)
-    stranger = msgspec.structs.replace(what, client=number_of("client-others"))
-    assert vouched(stranger, reply, keys["member-1"]).reason == "this member has no key of this client"
+    request = Vouch(Follow(b"k", b"", 0), number_of("client-recipes"), 7)
+    reply = vouched(request, Reply(3, Outcome(5), changes=(Change(4, b"k", None),)), keys["member-1"])
+    assert is_vouched(request, reply, 1, client)
+    assert not is_vouched(request, reply, 2, client)
+    assert not is_vouched(msgspec.structs.replace(request, timestamp=8), reply, 1, client)
+    assert not is_vouched(request, msgspec.structs.replace(reply, outcome=Outcome(9)), 1, client)
+    unknown_client = msgspec.structs.replace(request, client=number_of("client-others"))
+    assert (
+        vouched(unknown_client, reply, keys["member-1"]).reason
+        == "this member has no public key for this client"
+    )

@@ -1,4 +1,4 @@
-"""Whoever may not take part, and whatever makes no sense, is refused by name; the store stays as it was."""
+"""Unauthorised peers and invalid messages are rejected with a reason, and the store is unchanged."""
 
 from __future__ import annotations
 
@@ -42,16 +42,18 @@ Act = Callable[[ClusterMember, ssl.SSLContext], Awaitable[None]]
 
 
 def after(folder: Path, certificates: Certificates, act: Act, *, name: str = name_of(NAME, 2)) -> None:
-    """`act` on a member, with the certificate of `name`; the store must be as it was, and work."""
+    """Run `act` against a member with the certificate of `name`, then check that the store is intact and
+    works.
+    """
 
     async def go() -> None:
         async with a_member(folder, certificates) as member:
-            own = member.node.members[1]
+            group_member = member.node.members[1]
             async with client_of(member, certificates) as client:
                 await client.put(b"recipe", b"42")
-                before, term = own.store.digest(), own.strategy.audit().term
+                before, term = group_member.store.digest(), group_member.strategy.audit().term
                 await act(member, contexts(certificates.files(name))[0])
-                assert (own.store.digest(), own.strategy.audit().term) == (before, term)
+                assert (group_member.store.digest(), group_member.strategy.audit().term) == (before, term)
                 assert not member.failure
                 await client.put(b"recipe", b"43")
 
@@ -65,28 +67,32 @@ HELLO = Hello(VERSION, NAME, 2, 1)
     ("hello", "name", "reason"),
     [
         (Hello(VERSION, "other", 2, 1), name_of(NAME, 2), "found cluster 'other', expected 'plant'"),
-        (Hello(VERSION, NAME, 2, 3), name_of(NAME, 2), "found a call for member 3, this is member 1"),
-        (Hello(VERSION, NAME, 9, 1), name_of(NAME, 9), "member 9 is not known here"),
-        (Hello(VERSION, NAME, 1, 1), name_of(NAME, 1), "member 1 is not known here"),  # itself
+        (
+            Hello(VERSION, NAME, 2, 3),
+            name_of(NAME, 2),
+            "found a connection for member 3, but this is member 1",
+        ),
+        (Hello(VERSION, NAME, 9, 1), name_of(NAME, 9), "unknown member 9"),
+        (Hello(VERSION, NAME, 1, 1), name_of(NAME, 1), "unknown member 1"),  # its own number
         (HELLO, name_of(NAME, 3), "found a certificate for member-3.plant, expected member-2.plant"),
         (HELLO, client_name_of(NAME), "found a certificate for client.plant, expected member-2.plant"),
         (Greeting(VERSION, NAME), "broker", "found a certificate for broker, expected client.plant"),
         (Greeting(VERSION, "other"), client_name_of(NAME), "found cluster 'other', expected 'plant'"),
     ],
 )
-def test_who_is_not_who_he_says_is_told_so(
+def test_peer_with_a_wrong_identity_is_rejected_with_a_reason(
     tmp_path: Path, certificates: Certificates, hello: Hello | Greeting, name: str, reason: str
 ) -> None:
     async def act(member: ClusterMember, tls: ssl.SSLContext) -> None:
         caller = await Caller.call(member, tls)
         assert await caller.say(hello) == [Welcome(reason, 1)]
-        assert await caller.say(Messages(())) == []  # cut off
+        assert await caller.say(Messages(())) == []  # disconnected
         caller.close()
 
     after(tmp_path, certificates, act, name=name)
 
 
-def test_certificates_that_ended_or_come_from_elsewhere_are_refused_and_so_is_old_tls(
+def test_expired_or_foreign_certificates_and_old_tls_are_rejected(
     tmp_path: Path, certificates: Certificates, caplog: pytest.LogCaptureFixture
 ) -> None:
     name = name_of(NAME, 2)
@@ -97,27 +103,29 @@ def test_certificates_that_ended_or_come_from_elsewhere_are_refused_and_so_is_ol
 
     async def act(member: ClusterMember, _: ssl.SSLContext) -> None:
         for tls in (ended, foreign, old):
-            refused = member.incoming.listener.refused[Refusal.HANDSHAKE]
-            with suppress(OSError):  # of TLS 1.3, the client's side is over before the server looks
+            rejected_before = member.incoming.listener.refused[Refusal.HANDSHAKE]
+            # with TLS 1.3 the client finishes its handshake before the server verifies it
+            with suppress(OSError):
                 caller = await Caller.call(member, tls)
                 with closing(caller):
                     assert await caller.say(HELLO) == []
-            while member.incoming.listener.refused[Refusal.HANDSHAKE] == refused:  # noqa: ASYNC110 - a counter
+            # a counter
+            while member.incoming.listener.refused[Refusal.HANDSHAKE] == rejected_before:  # noqa: ASYNC110
                 await asyncio.sleep(0.005)
 
     with caplog.at_level(logging.WARNING):
         after(tmp_path, certificates, act)
-    said = [str(getattr(record, "reason", "")) for record in caplog.records]
-    assert any("certificate has expired" in reason for reason in said), said
+    reasons = [str(getattr(record, "reason", "")) for record in caplog.records]
+    assert any("certificate has expired" in reason for reason in reasons), reasons
 
 
-def test_garbage_and_frames_out_of_place_end_their_connection_only(
+def test_garbage_and_unexpected_frames_end_only_their_connection(
     tmp_path: Path, certificates: Certificates
 ) -> None:
     async def act(member: ClusterMember, tls: ssl.SSLContext) -> None:
-        plain = await Caller.call(member, None)
-        await plain.say(b"GET / HTTP/1.1\r\n\r\n")
-        plain.close()
+        unencrypted = await Caller.call(member, None)
+        await unencrypted.say(b"GET / HTTP/1.1\r\n\r\n")
+        unencrypted.close()
         for talk in (
             (b"\x00\x00\x00\x05hello",),
             (b"\xff" * 8,),
@@ -135,7 +143,7 @@ def test_garbage_and_frames_out_of_place_end_their_connection_only(
     after(tmp_path, certificates, act)
 
 
-def test_messages_that_are_replayed_change_nothing(tmp_path: Path, certificates: Certificates) -> None:
+def test_replayed_messages_change_nothing(tmp_path: Path, certificates: Certificates) -> None:
     """An old heartbeat and an old vote, recorded and sent again."""
     algorithm = RaftAlgorithm(Settings())
     from gateway.cluster.consensus.raft.messages import Append, Vote
@@ -155,29 +163,27 @@ def test_messages_that_are_replayed_change_nothing(tmp_path: Path, certificates:
     after(tmp_path, certificates, act)
 
 
-def test_snapshots_that_are_spoiled_or_older_are_not_taken_over(
-    tmp_path: Path, certificates: Certificates
-) -> None:
+def test_corrupt_or_older_snapshots_are_not_installed(tmp_path: Path, certificates: Certificates) -> None:
     store = Store()
     store.apply(1, Request(0, Put(b"recipe", b"older")))
-    whole = encode_snapshot(Snapshot(1, 1, Members((1, 2))), store.encode())
-    spoiled = whole[:-1] + bytes((whole[-1] ^ 1,))
+    intact = encode_snapshot(Snapshot(1, 1, Members((1, 2))), store.encode())
+    corrupted = intact[:-1] + bytes((intact[-1] ^ 1,))
 
     async def act(member: ClusterMember, tls: ssl.SSLContext) -> None:
-        for data, answer in ((spoiled, []), (whole, [Taken()])):
+        for data, expected in ((corrupted, []), (intact, [Taken()])):
             hello = Hello(VERSION, NAME, 2, 1, group=1, term=0, size=len(data))
             caller = await Caller.call(member, tls)
             assert await caller.say(hello) == [Welcome("", 1)]
-            assert await caller.say(Part(data)) == answer
+            assert await caller.say(Part(data)) == expected
             caller.close()
-        held = member.node.members[1].store.get(b"recipe")
-        assert held is not None
-        assert held.value == b"42"
+        item = member.node.members[1].store.get(b"recipe")
+        assert item is not None
+        assert item.value == b"42"
 
     after(tmp_path, certificates, act)
 
 
-def test_clients_hear_what_is_wrong_with_what_they_ask(tmp_path: Path, certificates: Certificates) -> None:
+def test_invalid_client_requests_get_a_reason(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
             async with client_of(member, certificates) as client:
@@ -191,19 +197,19 @@ def test_clients_hear_what_is_wrong_with_what_they_ask(tmp_path: Path, certifica
     asyncio.run(go())
 
 
-def test_a_release_on_trial_logs_nothing_that_the_one_before_cannot_read(
+def test_release_on_probation_logs_nothing_that_the_previous_one_cannot_read(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("EDGE_GATEWAY_FORMATS", "log=2,store=1")
 
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
-            answers: list[object] = []
-            own, now_ns = member.node.members[1], member._clock.monotonic_ns()
-            own.ask(
-                Transaction((), (Put(b"k", b"v"),) * 129), answers.append, now_ns, until_ns=now_ns + 10**10
+            responses: list[object] = []
+            group_member, now_ns = member.node.members[1], member._clock.monotonic_ns()
+            group_member.ask(
+                Transaction((), (Put(b"k", b"v"),) * 129), responses.append, now_ns, until_ns=now_ns + 10**10
             )
-            assert len(answers) == 1
-            assert "this release is on trial" in str(answers[0])
+            assert len(responses) == 1
+            assert "this release is on probation" in str(responses[0])
 
     asyncio.run(go())

@@ -1,4 +1,4 @@
-"""Everybody who asks gets exactly one answer, and what is forwarded twice counts once."""
+"""Every request gets exactly one response, and a request that is forwarded twice counts once."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DONE = Outcome(1)
 
 
 class Setup:
-    """Requests with numbers from 100 on, and what was answered to whom."""
+    """Requests numbered from 100, with a record of the local responses and forwarded replies."""
 
     def __init__(self) -> None:
         self.told: list[Answer] = []
@@ -21,7 +21,7 @@ class Setup:
         self.requests = Requests(100, lambda *reply: self.replies.append(reply))
 
 
-def test_an_answer_comes_once() -> None:
+def test_response_is_delivered_once() -> None:
     setup = Setup()
     number = setup.requests.take(setup.told.append, until_ns=10)
     setup.requests.finish(number, DONE)
@@ -30,47 +30,47 @@ def test_an_answer_comes_once() -> None:
     assert setup.told == [DONE]
 
 
-def test_whoever_asked_a_leader_that_is_gone_is_told_so() -> None:
+def test_pending_request_becomes_unknown_when_the_leader_is_lost() -> None:
     setup = Setup()
     setup.requests.take(setup.told.append, until_ns=10)
     for _ in range(2):
-        setup.requests.give_up("member 1 leads no more")
-    assert setup.told == [Unknown("member 1 leads no more")]
+        setup.requests.give_up("member 1 is no longer the leader")
+    assert setup.told == [Unknown("member 1 is no longer the leader")]
 
 
-def test_silence_is_answered_too_and_is_no_refusal() -> None:
+def test_timeout_gives_unknown_and_not_a_rejection() -> None:
     setup = Setup()
     setup.requests.take(setup.told.append, until_ns=10)
     setup.requests.take(setup.told.append, until_ns=20)
     setup.requests.expire(10)
-    assert setup.told == [Unknown("no answer in time")]
+    assert setup.told == [Unknown("request timed out")]
 
 
-def test_what_is_forwarded_twice_is_proposed_once_and_its_answer_goes_back() -> None:
+def test_request_forwarded_twice_is_proposed_once_and_replied_to() -> None:
     setup = Setup()
-    own = setup.requests.host(2, 7, now_ns=0)
-    assert own
+    local_number = setup.requests.host(2, 7, now_ns=0)
+    assert local_number
     assert setup.requests.host(2, 7, now_ns=1) == 0
-    assert setup.requests.host(3, 7, now_ns=1) not in {0, own}
-    setup.requests.finish(own, Unknown("nobody is told what nobody knows"))
-    setup.requests.finish(own, DONE)
+    assert setup.requests.host(3, 7, now_ns=1) not in {0, local_number}
+    setup.requests.finish(local_number, Unknown("an unknown outcome is not forwarded"))
+    setup.requests.finish(local_number, DONE)
     assert setup.replies == [(2, 7, DONE)]
     setup.requests.expire(HOSTED_NS - 1)
     assert setup.requests.host(2, 7, now_ns=HOSTED_NS - 1) == 0
     setup.requests.expire(HOSTED_NS)
-    assert setup.requests.host(2, 7, now_ns=HOSTED_NS) != 0  # forgotten, long after anybody waits
+    assert setup.requests.host(2, 7, now_ns=HOSTED_NS) != 0  # expired, long after the sender's timeout
 
 
 @reaches("gateway.cluster.requests.ASKED_MAX")
-def test_too_many_are_refused_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_requests_over_the_limit_are_rejected_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "ASKED_MAX", 2)
     setup = Setup()
     for _ in range(3):
         setup.requests.take(setup.told.append, until_ns=10)
     for number in range(3):
         setup.requests.host(2, number, now_ns=0)
-    refusal = Refusal("2 requests wait already")
-    assert setup.told == [refusal]
-    assert setup.replies == [(2, 2, refusal)]
+    rejection = Refusal("too many pending requests: the limit is 2")
+    assert setup.told == [rejection]
+    assert setup.replies == [(2, 2, rejection)]
     level = setup.requests.level(1)
     assert (level.depth, level.limit, level.lost) == (2, 2, 2)

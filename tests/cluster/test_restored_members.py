@@ -1,4 +1,6 @@
-"""Restored members form a new cluster beside old ones, and stale copies do not affect a healthy cluster."""
+"""Restored members form a new cluster alongside old ones, and stale copies do not affect a
+healthy cluster.
+"""
 
 from __future__ import annotations
 
@@ -129,7 +131,7 @@ def started(folder: Path, run: int, *, origin: str | None = "") -> MemoryCheck:
 HELLO = Hello(VERSION, "plant", 3, 1)
 
 
-def test_a_copy_that_only_greets_leaves_no_trace(tmp_path: Path) -> None:
+def test_copy_that_only_sends_a_hello_is_not_recorded(tmp_path: Path) -> None:
     away = started(tmp_path / "away", 1)
     original, copy = (
         started(tmp_path / "original", 2).greet(HELLO),
@@ -143,13 +145,13 @@ def test_a_copy_that_only_greets_leaves_no_trace(tmp_path: Path) -> None:
 
 
 def test_a_member_stays_in_its_restored_cluster_after_a_rollback(tmp_path: Path) -> None:
-    own, other = started(tmp_path / "1", 1, origin="file"), started(tmp_path / "3", 2, origin="file")
+    local, other = started(tmp_path / "1", 1, origin="file"), started(tmp_path / "3", 2, origin="file")
     hello = other.greet(HELLO)
-    assert own.hear(hello, 0)
+    assert local.hear(hello, 0)
     for origin in (None, ""):  # the older release, then this one with the file that the older one wrote
-        assert not own.judge_origin(msgspec.structs.replace(hello, origin=origin, restore=0))
+        assert not local.judge_origin(msgspec.structs.replace(hello, origin=origin, restore=0))
 
 
-def test_members_that_are_restored_from_different_files_refuse_each_other(tmp_path: Path) -> None:
-    own, other = started(tmp_path / "1", 1, origin="monday"), started(tmp_path / "3", 2, origin="friday")
-    assert "another cluster" in own.judge_origin(other.greet(HELLO))
+def test_members_restored_from_different_files_reject_each_other(tmp_path: Path) -> None:
+    local, other = started(tmp_path / "1", 1, origin="monday"), started(tmp_path / "3", 2, origin="friday")
+    assert "another cluster" in local.judge_origin(other.greet(HELLO))

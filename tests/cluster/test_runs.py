@@ -1,4 +1,4 @@
-"""What one member remembers of another, and what that one must still have when it comes back."""
+"""What a member remembers of another's runs, and what that member must still have when it returns."""
 
 from __future__ import annotations
 
@@ -19,22 +19,24 @@ TWO = (Run(1, 11, 0), Run(2, 22, 50))
     [
         (None, TWO, 60, ""),
         (Seen(2, 22, 60), TWO, 60, ""),
-        (Seen(2, 22, 60), TWO, 59, "its log has 59 of 60 records"),  # a machine's snapshot, while it ran
+        # a snapshot of the machine, taken while it was running
+        (Seen(2, 22, 60), TWO, 59, "its log has only 59 of the 60 records"),
         (Seen(1, 11, 50), TWO, 60, ""),
-        (Seen(1, 11, 51), TWO, 60, "its log has 50 of 51 records"),  # the end was lost between two starts
-        (Seen(2, 99, 55), TWO, 60, "it knows nothing of its start 2"),  # an older copy was started
-        (Seen(3, 33, 60), TWO, 60, "it knows nothing of its start 3"),
-        (Seen(1, 99, 5), (Run(1, 11, 0),), 0, "it knows nothing of its start 1"),  # `init` again
-        (Seen(2, 99, 5), (Run(7, 11, 9), Run(8, 12, 9)), 9, ""),  # too long ago to be told
-        (Seen(0, 0, 0), (Run(1, 11, 70),), 70, ""),  # brought up to this release
-        (Seen(0, 0, 0), (Run(1, 11, 0),), 0, "it begins anew, and took part before"),
-        (Seen(2, 22, 60), (), 0, ""),  # back to a release that does not tell
+        # the end of the log was lost between two starts
+        (Seen(1, 11, 51), TWO, 60, "its log has only 50 of the 51 records"),
+        (Seen(2, 99, 55), TWO, 60, "it has no record of its start 2"),  # an older copy was started
+        (Seen(3, 33, 60), TWO, 60, "it has no record of its start 3"),
+        (Seen(1, 99, 5), (Run(1, 11, 0),), 0, "it has no record of its start 1"),  # `init` was run again
+        (Seen(2, 99, 5), (Run(7, 11, 9), Run(8, 12, 9)), 9, ""),  # too old to be reported
+        (Seen(0, 0, 0), (Run(1, 11, 70),), 70, ""),  # upgraded to this release
+        (Seen(0, 0, 0), (Run(1, 11, 0),), 0, "it starts with an empty log, but has been a member before"),
+        (Seen(2, 22, 60), (), 0, ""),  # downgraded to a release that does not report runs
     ],
 )
-def test_what_a_member_lacks(seen: Seen | None, runs: tuple[Run, ...], records: int, lacks: str) -> None:
-    found = what_is_forgotten(seen, runs, records)
-    assert found.startswith(lacks)
-    assert bool(found) == bool(lacks)
+def test_lost_state_is_detected(seen: Seen | None, runs: tuple[Run, ...], records: int, lacks: str) -> None:
+    reason = what_is_forgotten(seen, runs, records)
+    assert reason.startswith(lacks)
+    assert bool(reason) == bool(lacks)
 
 
 def started(folder: Path, records: int, run: int) -> MemoryCheck:
@@ -44,17 +46,17 @@ def started(folder: Path, records: int, run: int) -> MemoryCheck:
     return memory
 
 
-def test_a_member_knows_itself_after_many_starts(tmp_path: Path) -> None:
+def test_member_is_recognised_after_many_starts(tmp_path: Path) -> None:
     other = started(tmp_path / "other", 0, 1)
     hello = Hello(VERSION, "plant", 1, 2)
     for start in range(1, 3 * RUNS_MAX):
-        own = started(tmp_path / "own", start, 1000 + start)
-        assert not other.judge(own.greet(hello))
-        assert own.is_new is False
-    assert len(own.greet(hello).runs) == RUNS_MAX
+        local = started(tmp_path / "own", start, 1000 + start)
+        assert not other.judge(local.greet(hello))
+        assert local.is_new is False
+    assert len(local.greet(hello).runs) == RUNS_MAX
 
 
-def test_a_log_that_got_shorter_is_noticed_without_the_others(tmp_path: Path) -> None:
+def test_truncated_log_is_detected_without_other_members(tmp_path: Path) -> None:
     started(tmp_path / "own", 10, 1)
     with pytest.raises(MemoryLost, match="found 9 records, expected 10 or more"):
         started(tmp_path / "own", 9, 2)

@@ -1,4 +1,4 @@
-"""Three gateways share a device with a cloud, and documents with each other: one writes, whoever leads."""
+"""Three gateways share a device with a cloud and documents with each other. Only the leader writes."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.m
 
 
 def shared(plant: Plant, port: int) -> dict[str, Any]:
-    made = site(plant, port)
-    del made["commands"]
-    made["journal"] = {"unsynchronised": "trust"}
-    made["sync"] = [
+    sections = site(plant, port)
+    del sections["commands"]
+    sections["journal"] = {"unsynchronised": "trust"}
+    sections["sync"] = [
         {"match": "d1/sp", "uplink": "broker", "topic": TOPIC.replace("d1", "{device}"), "when": "leading",
          "within": "10m"},
         {"documents": "recipes", "uplink": "cluster", "topic": "recipes"},
     ]  # fmt: skip
-    return made
+    return sections
 
 
 def test_one_member_writes_and_all_have_the_documents(tmp_path: Path, background: Background) -> None:
@@ -42,9 +42,9 @@ def test_one_member_writes_and_all_have_the_documents(tmp_path: Path, background
         try:
             members.begin()
             until(lambda: cloud.talk().reported == {"sp": 50}, "what the device shows", within_s=60)
-            for wanted in (80, 90):
-                cloud.shadow.want({"sp": wanted})
-                until(lambda wanted=wanted: cloud.talk().reported == {"sp": wanted}, f"{wanted} is written")  # type: ignore[misc]  # mypy does not infer it
+            for desired in (80, 90):
+                cloud.shadow.want({"sp": desired})
+                until(lambda wanted=desired: cloud.talk().reported == {"sp": wanted}, f"{desired} is written")  # type: ignore[misc]  # mypy cannot infer the lambda
                 leader = members.leader()
                 members.gateways[leader].stop()
                 members.leader()
@@ -52,12 +52,15 @@ def test_one_member_writes_and_all_have_the_documents(tmp_path: Path, background
                 members.gateways[leader].await_log("gateway runs")
             assert [value for _unit, register, value in plant.writes if register == 100] == [80, 90]
 
-            steel = [one.state / "shared" / "recipes" / "steel.json" for one in members.gateways.values()]
+            steel = [
+                gateway.state / "shared" / "recipes" / "steel.json" for gateway in members.gateways.values()
+            ]
             steel[0].write_text('{"speed": 3}')
-            until(lambda: all(one.exists() for one in steel), "the document is everywhere")
+            until(lambda: all(path.exists() for path in steel), "the document is everywhere")
             steel[2].write_text('{"speed": 4}')
             until(
-                lambda: all(json.loads(one.read_text()) == {"speed": 4} for one in steel), "so is its change"
+                lambda: all(json.loads(path.read_text()) == {"speed": 4} for path in steel),
+                "so is its change",
             )
         finally:
             members.stop()

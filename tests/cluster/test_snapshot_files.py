@@ -1,4 +1,4 @@
-"""A snapshot file is whole or not there."""
+"""A snapshot file is either complete or absent."""
 
 from __future__ import annotations
 
@@ -29,35 +29,35 @@ def index_of(data: bytes | None) -> int:
     return 0 if data is None else decode_snapshot(data)[0].index
 
 
-def test_it_comes_back_as_it_was() -> None:
+def test_snapshot_round_trips() -> None:
     assert decode_snapshot(snapshot(7)) == (Snapshot(7, 1, MEMBERS), b"state after 7")
 
 
-def test_any_byte_that_is_wrong_or_missing_shows() -> None:
+def test_any_corrupt_or_missing_byte_is_detected() -> None:
     data = snapshot(7)
-    for place in range(len(data)):
-        spoiled = bytearray(data)
-        spoiled[place] ^= 1 << place % 8
-        for wrong in (bytes(spoiled), data[:place]):
+    for offset in range(len(data)):
+        corrupted = bytearray(data)
+        corrupted[offset] ^= 1 << offset % 8
+        for damaged in (bytes(corrupted), data[:offset]):
             with pytest.raises(RemoteProtocolError):
-                decode_snapshot(wrong)
+                decode_snapshot(damaged)
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_snapshot_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected(data: bytes) -> None:
     with pytest.raises(RemoteProtocolError):
         decode_snapshot(data)
 
 
-def test_a_header_that_makes_no_sense_is_refused_though_its_checksum_is_right() -> None:
+def test_invalid_header_is_rejected_despite_a_valid_checksum() -> None:
     good = encode_snapshot(Snapshot(1, 1, MEMBERS), b"")
     strange = encode_snapshot(msgspec.structs.replace(Snapshot(1, 1, MEMBERS), index="one"), b"")
     assert good != strange
-    with pytest.raises(RemoteProtocolError, match="header cannot be read"):
+    with pytest.raises(RemoteProtocolError, match="cannot decode the header"):
         decode_snapshot(strange)
 
 
-def test_the_newest_are_kept_and_a_spoiled_one_is_passed_over() -> None:
+def test_newest_snapshots_are_retained_and_a_corrupt_one_is_skipped() -> None:
     disk = FaultyFileSystem()
     files = Snapshots(HERE, disk)
     files.open()
@@ -72,7 +72,7 @@ def test_the_newest_are_kept_and_a_spoiled_one_is_passed_over() -> None:
     assert index_of(files.newest(1)) == 20
 
 
-def test_a_power_cut_at_any_moment_leaves_the_one_before_or_the_new_one() -> None:
+def test_power_cut_at_any_step_leaves_the_old_or_the_new_snapshot() -> None:
     seen = set()
     for at in range(1, 20):
         disk = FaultyFileSystem(at)
@@ -84,15 +84,15 @@ def test_a_power_cut_at_any_moment_leaves_the_one_before_or_the_new_one() -> Non
         except Crash:
             is_saved = False
         files = Snapshots(HERE, disk.after_crash(at))
-        found = index_of(files.newest(1))
-        assert found == 20 if is_saved else found in {10, 20}
-        seen.add(found)
-        files.save(1, snapshot(20))  # what was left unfinished is in nobody's way
+        newest = index_of(files.newest(1))
+        assert newest == 20 if is_saved else newest in {10, 20}
+        seen.add(newest)
+        files.save(1, snapshot(20))  # an unfinished file does not block the next save
         assert index_of(files.newest(1)) == 20
     assert seen == {10, 20}
 
 
-def test_what_a_killed_program_left_is_durable_before_it_counts() -> None:
+def test_files_of_a_killed_process_are_synced_before_use() -> None:
     disk = FaultyFileSystem()
     files = Snapshots(HERE, disk)
     files.save(1, snapshot(10))
@@ -104,29 +104,29 @@ def test_what_a_killed_program_left_is_durable_before_it_counts() -> None:
     assert disk.durable_entries == disk.entries
 
 
-def test_a_disk_that_fails_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_errors_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     disk = FaultyFileSystem()
     files = Snapshots(HERE, disk)
     files.save(1, snapshot(10))
     disk.sync_error = errno.EIO
-    with pytest.raises(StorageError, match=r"1-0+20-1\.snapshot: cannot be written"):
+    with pytest.raises(StorageError, match=r"cannot write .*1-0+20-1\.snapshot: "):
         files.save(1, snapshot(20))
 
     def refuse(self: FaultyFileSystem, path: Path) -> None:
         raise OSError(errno.EIO, "Input/output error")
 
-    asks: dict[str, Callable[[], object]] = {
+    calls: dict[str, Callable[[], object]] = {
         "open": lambda: files.newest(1),
         "listdir": lambda: files.newest(1),
         "sync_directory": files.open,
     }
-    for name, ask in asks.items():
+    for name, call in calls.items():
         monkeypatch.setattr(FaultyFileSystem, name, refuse)
-        with pytest.raises(StorageError, match="cannot be"):
-            ask()
+        with pytest.raises(StorageError, match=r"cannot (read|sync) "):
+            call()
 
 
-def test_there_is_none_where_there_is_no_directory(tmp_path: Path) -> None:
+def test_missing_directory_has_no_snapshot(tmp_path: Path) -> None:
     assert Snapshots(tmp_path / "none", RealFileSystem()).newest(1) is None
 
 
@@ -134,8 +134,8 @@ def open_files() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-def test_no_file_stays_open(tmp_path: Path) -> None:
-    """Each snapshot would take a descriptor for ever."""
+def test_no_file_descriptor_leaks(tmp_path: Path) -> None:
+    """Otherwise each snapshot would leak a descriptor."""
     files = Snapshots(tmp_path, RealFileSystem())
     before = open_files()
     for index in (10, 20):

@@ -1,4 +1,4 @@
-"""The replicated store does what a simple model does, whatever it is asked."""
+"""The replicated store behaves like a simple model for any sequence of operations."""
 
 from __future__ import annotations
 
@@ -43,50 +43,52 @@ TRANSACTIONS = st.builds(Transaction, st.lists(CHECKS, max_size=2).map(tuple), C
 
 
 @given(st.lists(PUTS | DELETES | TRANSACTIONS, max_size=30), st.integers(0, 30))
-def test_it_does_what_a_dictionary_does(operations: list[Operation], watched: int) -> None:
+def test_store_matches_the_model(operations: list[Operation], watched: int) -> None:
     store, model = Store(), Model()
     for index, operation in enumerate(operations, 1):
         outcome = store.apply(index, Request(0, operation))
         assert (outcome.is_done, outcome.count) == model.apply(operation)
         assert outcome.revision == store.revision == model.revision
-    found = store.range(b"", b"", limit=100)
-    assert [(key, (item.value, item.changed)) for key, item in found] == sorted(model.items.items())
-    assert store.range(b"b", b"d", limit=1) == [one for one in found if b"b" <= one[0] < b"d"][:1]
+    items = store.range(b"", b"", limit=100)
+    assert [(key, (item.value, item.changed)) for key, item in items] == sorted(model.items.items())
+    assert store.range(b"b", b"d", limit=1) == [pair for pair in items if b"b" <= pair[0] < b"d"][:1]
     assert len(store) == len(model.items)
     changes = store.changes_after(watched)
     assert changes is not None
-    told = [(one.revision, one.key, one.item and one.item.value) for one in changes]
-    assert told == [one for one in model.changes if one[0] > watched]
-    again = Store.decode(store.encode())
-    assert (again.digest(), again.applied) == (store.digest(), len(operations))
-    assert again.range(b"", b"", limit=100) == found
+    reported = [(change.revision, change.key, change.item and change.item.value) for change in changes]
+    assert reported == [change for change in model.changes if change[0] > watched]
+    decoded = Store.decode(store.encode())
+    assert (decoded.digest(), decoded.applied) == (store.digest(), len(operations))
+    assert decoded.range(b"", b"", limit=100) == items
 
 
 SESSIONED = st.tuples(st.integers(1, 6), st.integers(0, 5), PUTS | DELETES | TRANSACTIONS)
 
 
 @given(st.lists(SESSIONED, max_size=30))
-def test_what_is_asked_again_is_answered_again_and_done_once(asked: list[tuple[int, int, Operation]]) -> None:
+def test_retried_request_gets_the_same_response_and_is_applied_once(
+    asked: list[tuple[int, int, Operation]],
+) -> None:
     store = Store()
     session = store.apply(1, Request(0, Open())).revision
-    answers: dict[int, Outcome] = {}
-    settled = 0
+    responses: dict[int, Outcome] = {}
+    acknowledged = 0
     for index, (serial, newly_settled, operation) in enumerate(asked, 2):
-        settled = max(settled, newly_settled)
+        acknowledged = max(acknowledged, newly_settled)
         before = store.revision
         outcome = store.apply(index, Request(0, operation, session, serial, newly_settled))
-        if serial <= settled:
-            assert "settled" in outcome.error
+        if serial <= acknowledged:
+            assert "already acknowledged" in outcome.error
             assert store.revision == before
-        elif serial in answers:
-            assert outcome == answers[serial]
+        elif serial in responses:
+            assert outcome == responses[serial]
             assert store.revision == before
-        answers.setdefault(serial, outcome)
+        responses.setdefault(serial, outcome)
         store = Store.decode(store.encode())  # a snapshot in between changes nothing
 
 
 @given(st.lists(st.tuples(st.integers(1, 2), KEYS), max_size=20), st.integers(1, 2))
-def test_a_lease_takes_its_keys_with_it_and_no_others(puts: list[tuple[int, bytes]], ends: int) -> None:
+def test_revoking_a_lease_deletes_only_its_keys(puts: list[tuple[int, bytes]], ends: int) -> None:
     store = Store()
     leases = [store.apply(index, Request(0, Grant(1000))).revision for index in (1, 2)]
     owner: dict[bytes, int] = {}
@@ -104,7 +106,7 @@ def apply(store: Store, operation: Operation, **more: Any) -> Outcome:
     return store.apply(store.applied + 1, Request(0, operation, **more))
 
 
-def test_a_lease_that_was_renewed_meanwhile_does_not_run_out() -> None:
+def test_lease_renewed_in_the_meantime_does_not_expire() -> None:
     store = Store()
     lease = apply(store, Grant(1000)).revision
     apply(store, Put(b"k", b"", lease))
@@ -118,7 +120,7 @@ def test_a_lease_that_was_renewed_meanwhile_does_not_run_out() -> None:
         assert (outcome.is_done, outcome.error) == (False, f"there is no lease {lease}")
 
 
-def test_a_key_belongs_to_the_lease_it_was_put_with_last() -> None:
+def test_key_belongs_to_the_lease_of_its_last_put() -> None:
     store = Store()
     lease = apply(store, Grant(1000)).revision
     apply(store, Put(b"k", b"", lease))
@@ -128,7 +130,7 @@ def test_a_key_belongs_to_the_lease_it_was_put_with_last() -> None:
     assert store.get(b"k") is not None
 
 
-def test_nothing_of_a_transaction_happens_where_a_part_cannot() -> None:
+def test_transaction_is_not_applied_if_any_part_fails() -> None:
     store = Store()
     outcome = apply(store, Transaction((), (Put(b"a", b"1"), Put(b"b", b"2", lease=9))))
     assert outcome == Outcome(0, is_done=False, error="there is no lease 9")
@@ -136,29 +138,32 @@ def test_nothing_of_a_transaction_happens_where_a_part_cannot() -> None:
 
 
 @reaches("gateway.cluster.store.SESSIONS_MAX")
-def test_a_session_that_is_closed_or_forgotten_does_nothing_more(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_closed_or_evicted_session_cannot_write(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "SESSIONS_MAX", 2)
     store = Store()
     first, second = (apply(store, Open()).revision for _ in range(2))
     apply(store, Put(b"k", b"1"), session=first, serial=1)
-    third = apply(store, Open()).revision  # the second was silent longest
+    third = apply(store, Open()).revision  # evicts the second session, which has been idle longest
     assert "not known" in apply(store, Put(b"k", b"2"), session=second, serial=1).error
     assert apply(store, Close(third)).is_done
     assert not apply(store, Close(third)).is_done
     assert apply(store, Put(b"k", b"3"), session=first, serial=2).is_done
 
 
-def test_a_client_that_settles_nothing_is_stopped() -> None:
+def test_client_that_acknowledges_no_responses_is_blocked() -> None:
     store = Store()
     session = apply(store, Open()).revision
     for serial in range(1, ANSWERS_MAX + 1):
         assert apply(store, Put(b"k", b""), session=session, serial=serial).is_done
-    assert "not settled" in apply(store, Put(b"k", b""), session=session, serial=ANSWERS_MAX + 1).error
+    assert (
+        "too many unacknowledged responses"
+        in apply(store, Put(b"k", b""), session=session, serial=ANSWERS_MAX + 1).error
+    )
     assert apply(store, Put(b"k", b""), session=session, serial=ANSWERS_MAX + 1, settled=1).is_done
 
 
 @reaches("gateway.cluster.store.CHANGES_MAX")
-def test_whoever_watches_from_too_long_ago_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_changes_from_a_compacted_revision_are_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CHANGES_MAX", 3)
     store = Store()
     for _ in range(5):
@@ -169,7 +174,7 @@ def test_whoever_watches_from_too_long_ago_is_told(monkeypatch: pytest.MonkeyPat
 
 
 @given(st.binary(max_size=50))
-def test_any_bytes_are_a_request_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_decode_to_a_request_or_are_rejected(data: bytes) -> None:
     try:
         request = decode_request(data)
     except DECODE_ERRORS:
@@ -194,12 +199,12 @@ def test_any_bytes_are_a_request_or_refused(data: bytes) -> None:
         (Put(b"k", b"v"), ""),
     ],
 )
-def test_what_cannot_be_is_said_before_it_is_decided(operation: Operation, problem: str) -> None:
+def test_invalid_operation_is_detected_before_it_is_proposed(operation: Operation, problem: str) -> None:
     assert problem_of(operation).startswith(f"found {problem}" if problem else "")
     assert bool(problem) == bool(problem_of(operation))
 
 
-def test_large_values_are_not_remembered_for_those_who_watch() -> None:
+def test_change_history_is_limited_in_bytes() -> None:
     store = Store()
     half = bytes(store_module.CHANGES_BYTES_MAX // 2)
     for index in range(1, 5):
@@ -208,7 +213,7 @@ def test_large_values_are_not_remembered_for_those_who_watch() -> None:
     assert [change.revision for change in store.changes_after(2) or ()] == [3, 4]
 
 
-def test_a_key_remembers_when_it_came_and_when_it_changed() -> None:
+def test_key_records_its_created_and_changed_revisions() -> None:
     store = Store()
     for index, operation in enumerate((Put(b"k", b"1"), Put(b"k", b"2"), Delete(b"k"), Put(b"k", b"3")), 1):
         store.apply(index, Request(0, operation))

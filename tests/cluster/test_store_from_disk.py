@@ -1,4 +1,4 @@
-"""When no majority is left, the store comes off the disk of who is: whatever the members agreed by."""
+"""Without a majority, the store can be recovered from one member's disk, with any consensus algorithm."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.cluster.one_process import NAME, Together
 
 @pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
-def test_the_store_comes_off_one_disk(tmp_path: Path, algorithm: str) -> None:
+def test_store_is_recovered_from_one_disk(tmp_path: Path, algorithm: str) -> None:
     async def go() -> int:
         async with Together(tmp_path, algorithm) as members:
             members.start()
@@ -43,7 +43,7 @@ def test_the_store_comes_off_one_disk(tmp_path: Path, algorithm: str) -> None:
     ]
 
 
-def test_where_there_is_no_member_nothing_is_written(tmp_path: Path) -> None:
-    with pytest.raises(GatewayError, match="no member of a cluster"):
+def test_no_snapshot_is_written_without_member_state(tmp_path: Path) -> None:
+    with pytest.raises(GatewayError, match="not a cluster member"):
         save_from_disk(tmp_path / "snapshot", tmp_path)
     assert not (tmp_path / "snapshot").exists()

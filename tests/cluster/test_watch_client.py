@@ -1,4 +1,6 @@
-"""A client that watches one member: slowly, for long, from too long ago, and without listening at all."""
+"""A client that watches one member: reading slowly, for a long time, from a compacted revision, or not at
+all.
+"""
 
 from __future__ import annotations
 
@@ -28,30 +30,30 @@ PATIENCE_S = 20.0  # on a busy machine
 
 
 def values(update: Update) -> dict[bytes, bytes | None]:
-    return {one.key: one.item and one.item.value for one in update.changes}
+    return {change.key: change.item and change.item.value for change in update.changes}
 
 
-def test_a_client_that_is_given_up_while_it_opens_leaves_no_connection(
+def test_client_cancelled_while_opening_leaves_no_connection(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     links = []
 
-    async def give_up(link: link_module.Link, _ask: object) -> None:
+    async def cancel(link: link_module.Link, _request: object) -> None:
         links.append(link)
         raise asyncio.CancelledError
 
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
-            monkeypatch.setattr(link_module.Link, "ask", give_up)
+            monkeypatch.setattr(link_module.Link, "ask", cancel)
             with pytest.raises(asyncio.CancelledError):
                 async with client_of(member, certificates, patience_s=PATIENCE_S):
-                    pytest.fail("it is open")
+                    pytest.fail("the client opened")
             assert [link.is_lost for link in links] == [True]
 
     asyncio.run(go())
 
 
-def test_who_reads_slowly_misses_nothing_and_a_quiet_range_says_a_word(
+def test_slow_reader_misses_nothing_and_an_idle_range_gets_heartbeats(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watchers, "WORD_NS", 10_000_000)
@@ -70,10 +72,10 @@ def test_who_reads_slowly_misses_nothing_and_a_quiet_range_says_a_word(
                 if update.changes:
                     break
             assert (update.revision, values(update)) == (first, {b"recipe/0": b"0"})
-            for number in range(1, 200):  # nobody reads meanwhile
+            for number in range(1, 200):  # the watch is not read meanwhile
                 await client.put(b"recipe/%d" % number, bytes(10_000))
-            both = (Delete(b"recipe/0"), Put(b"recipe/1", b"new"), Put(b"other", b"2"))
-            last = (await client.change(Transaction((), both))).revision
+            operations = (Delete(b"recipe/0"), Put(b"recipe/1", b"new"), Put(b"other", b"2"))
+            last = (await client.change(Transaction((), operations))).revision
             seen = [await anext(watch) for _ in range(200)]
             assert [update.revision for update in seen] == list(range(first + 1, last + 1))
             assert values(seen[-1]) == {b"recipe/0": None, b"recipe/1": b"new"}
@@ -81,7 +83,7 @@ def test_who_reads_slowly_misses_nothing_and_a_quiet_range_says_a_word(
     asyncio.run(go())
 
 
-def test_from_too_long_ago_names_the_oldest_revision_that_is_kept(
+def test_compacted_revision_error_names_the_oldest_available_one(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(store_module, "CHANGES_MAX", 3)
@@ -93,16 +95,16 @@ def test_from_too_long_ago_names_the_oldest_revision_that_is_kept(
         ):
             for number in range(5):
                 last = await client.put(b"k", b"%d" % number)
-            with pytest.raises(Compacted, match="revision 1 is no longer kept") as gone:
+            with pytest.raises(Compacted, match="revision 1 has been compacted") as raised:
                 await anext(client.watch(b"k", from_revision=1))
-            assert gone.value.oldest == last - 2
-            kept = await anext(client.watch(b"k", from_revision=gone.value.oldest))
-            assert values(kept) == {b"k": b"2"}
+            assert raised.value.oldest == last - 2
+            oldest_update = await anext(client.watch(b"k", from_revision=raised.value.oldest))
+            assert values(oldest_update) == {b"k": b"2"}
 
     asyncio.run(go())
 
 
-def test_a_member_that_is_gone_for_good_is_no_silence(tmp_path: Path, certificates: Certificates) -> None:
+def test_watch_of_a_stopped_member_raises(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
             client = client_of(member, certificates)
@@ -113,13 +115,13 @@ def test_a_member_that_is_gone_for_good_is_no_silence(tmp_path: Path, certificat
     asyncio.run(go())
 
 
-def test_a_member_that_says_nothing_is_left_for_another(
+def test_watch_leaves_an_unresponsive_member_for_another(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_module, "SILENCE_S", 0.2)
     called: list[str] = []
 
-    async def welcome_and_no_more(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def welcome_then_hang(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer):
             called.append("member 2")
             writer.write(encode_frame(Welcome("", 1)))
@@ -130,7 +132,7 @@ def test_a_member_that_says_nothing_is_left_for_another(
         tls = contexts(certificates.files(name_of(NAME, 2)))[1]
         async with (
             a_member(tmp_path, certificates) as member,
-            await asyncio.start_server(welcome_and_no_more, "127.0.0.1", 0, ssl=tls) as mute,
+            await asyncio.start_server(welcome_then_hang, "127.0.0.1", 0, ssl=tls) as mute,
             client_of(
                 member,
                 certificates,
@@ -146,10 +148,10 @@ def test_a_member_that_says_nothing_is_left_for_another(
     asyncio.run(go())
 
 
-def test_a_member_that_stands_still_holds_up_no_change(
+def test_frozen_member_does_not_block_a_write(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its machine keeps the connection open, and nobody answers there."""
+    """Its machine keeps the connection open, but the process does not respond."""
     monkeypatch.setattr(link_module, "SILENCE_NS", 200_000_000)
 
     async def go() -> None:
@@ -157,30 +159,30 @@ def test_a_member_that_stands_still_holds_up_no_change(
         async with a_member(tmp_path, certificates) as member:
             bound = member.incoming.listener.bound
             assert bound is not None
-            places = {
+            addresses = {
                 1: MemberAddress("127.0.0.1", 1),
                 2: MemberAddress("127.0.0.1", 1),
-            }  # nobody listens there
+            }  # nothing listens on these
 
-            async def welcome_and_no_more(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            async def welcome_then_hang(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 with closing(writer):
                     writer.write(encode_frame(Welcome("", 2)))
-                    places[1] = MemberAddress(*bound)
+                    addresses[1] = MemberAddress(*bound)
                     while await reader.read(1000):
                         pass
 
-            mute = await asyncio.start_server(welcome_and_no_more, "127.0.0.1", 0, ssl=tls)
-            places[2] = MemberAddress(*mute.sockets[0].getsockname())
+            mute = await asyncio.start_server(welcome_then_hang, "127.0.0.1", 0, ssl=tls)
+            addresses[2] = MemberAddress(*mute.sockets[0].getsockname())
             files = contexts(certificates.files(client_name_of(NAME)))[0]
-            client = ClusterClient(NAME, places, clock=SystemClock(), tls=files, patience_s=PATIENCE_S)
+            client = ClusterClient(NAME, addresses, clock=SystemClock(), tls=files, patience_s=PATIENCE_S)
             async with mute, client:
                 await client.put(b"k", b"1")
-                assert places[1] == MemberAddress(*bound)
+                assert addresses[1] == MemberAddress(*bound)
 
     asyncio.run(go())
 
 
-def test_a_client_that_does_not_listen_holds_up_nobody(tmp_path: Path, certificates: Certificates) -> None:
+def test_client_that_does_not_read_does_not_block_others(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
         async with (
             a_member(tmp_path, certificates) as member,
@@ -191,8 +193,10 @@ def test_a_client_that_does_not_listen_holds_up_nobody(tmp_path: Path, certifica
                 assert await caller.say(Greeting(VERSION, NAME)) == [Welcome("", 1)]
                 for number in range(30):
                     await client.put(b"k", bytes(100_000))
-                    asks = Asks(tuple(Ask(10 * number + ask, Follow(b"k", b"", 0)) for ask in range(10)))
-                    caller._writer.write(encode_frame(asks))  # hundreds of megabytes in all
+                    requests = Asks(
+                        tuple(Ask(10 * number + offset, Follow(b"k", b"", 0)) for offset in range(10))
+                    )
+                    caller._writer.write(encode_frame(requests))  # the responses total hundreds of megabytes
                 last = await client.put(b"k", b"last")
                 update = await anext(client.watch(b"k", from_revision=last))
                 assert (update.revision, values(update)) == (last, {b"k": b"last"})

@@ -1,4 +1,4 @@
-"""`gateway cluster watch` beside a real gateway, which is killed and comes back."""
+"""`gateway cluster watch` with a real gateway that is killed and restarted."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ from tests.system.waiting import ROOT, until
         (ChangeView(revision=9, key="text", value="two\nlines"), "9  text = 'two\\nlines'"),
     ],
 )
-def test_a_change_is_a_line(change: ChangeView, said: str) -> None:
+def test_change_is_formatted_as_one_line(change: ChangeView, said: str) -> None:
     assert line(change) == said
 
 
 @pytest.mark.kills
 @pytest.mark.timeout(120)
-def test_people_see_every_change_once_though_the_gateway_is_killed(tmp_path: Path) -> None:
+def test_every_change_is_printed_once_although_the_gateway_is_killed(tmp_path: Path) -> None:
     members, out, errors = Members(tmp_path, 1), tmp_path / "out", tmp_path / "errors"
     gateway = members.gateways[1]
 
     def seen(count: int) -> list[tuple[str, str | None]]:
         until(lambda: out.read_text().count("\n") >= count, f"{count} lines")
-        found = [json.loads(text) for text in out.read_text().splitlines()]
-        return [(one["key"], one["value"]) for one in found]
+        changes = [json.loads(text) for text in out.read_text().splitlines()]
+        return [(change["key"], change["value"]) for change in changes]
 
     try:
         members.begin()
@@ -48,26 +48,26 @@ def test_people_see_every_change_once_though_the_gateway_is_killed(tmp_path: Pat
         command = (sys.executable, "-m", "gateway.cli.main", "cluster", "watch", "recipe/*", "--from", "1")
         with (
             out.open("wb") as to,
-            errors.open("wb") as wrong,
+            errors.open("wb") as error_file,
             subprocess.Popen(
-                [*command, "--json", "--state", str(gateway.state)], cwd=ROOT, stdout=to, stderr=wrong
+                [*command, "--json", "--state", str(gateway.state)], cwd=ROOT, stdout=to, stderr=error_file
             ) as watching,
         ):
             try:
                 assert seen(1) == [("recipe/1", "a")]
                 gateway.kill()
-                until(lambda: "trying again after revision" in errors.read_text(), "word of the loss")
+                until(lambda: "retrying after revision" in errors.read_text(), "word of the loss")
                 gateway.start()
                 members.leader()
                 asyncio.run(put(members, b"recipe/2", b"c"))
                 assert seen(2) == [("recipe/1", "a"), ("recipe/2", "c")]
-                assert "answers again" in errors.read_text()
+                assert "is responding again" in errors.read_text()
                 lines = members.cluster(1, "get", "recipe/*").splitlines()
                 assert [text.split("  ")[1] for text in lines] == ["recipe/1 = a", "recipe/2 = c"]
                 assert "delete is done" in members.cluster(1, "delete", "recipe/1")
                 assert seen(3)[2] == ("recipe/1", None)
-                for words in (("delete", "recipe/1"), ("get", "recipe/1")):
-                    assert "there is no key recipe/1" in members.cluster(1, *words)
+                for action, reason in (("delete", "not found"), ("get", "does not exist")):
+                    assert f"key recipe/1 {reason}" in members.cluster(1, action, "recipe/1")
                 assert "no key begins with recipe/1" in members.cluster(1, "get", "recipe/1*")
                 watching.terminate()
                 assert watching.wait(patience(20)) == 0

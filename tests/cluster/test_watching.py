@@ -1,4 +1,4 @@
-"""Whoever watches the store from outside sees every revision once, whole and in order, whoever tells it."""
+"""A watcher sees every revision once, complete and in order, whichever member serves it."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ from tests.declared_limits import reaches
 
 
 def short(update: Update) -> tuple[int, dict[bytes, bytes | None]]:
-    return update.revision, {one.key: one.item and one.item.value for one in update.changes}
+    return update.revision, {change.key: change.item and change.item.value for change in update.changes}
 
 
-# What is told
+# Updates
 
 
-def test_what_changes_at_once_is_told_at_once_and_what_a_lease_takes_with_it_too() -> None:
+def test_transaction_and_lease_expiry_are_each_one_update() -> None:
     store, course = Store(), Course(*ALL, after=0)
     apply(
         store,
@@ -60,44 +60,52 @@ def test_what_changes_at_once_is_told_at_once_and_what_a_lease_takes_with_it_too
     st.integers(1, 4),
     st.lists(st.integers(0, 20), min_size=30, max_size=30),
 )
-def test_every_revision_comes_once_whole_and_in_order_from_members_that_are_behind_each_other(
+def test_revisions_arrive_once_complete_and_in_order_from_lagging_members(
     changes: list[tuple[Any, ...]], keys: tuple[bytes, bytes], found_max: int, behind: list[int]
 ) -> None:
-    """However little fits an answer, and whoever gives the next one."""
+    """This holds however small the responses are, and whichever member sends the next one."""
     stores, model = [Store()], Model()
     for count in range(1, len(changes) + 1):
         stores.append(Store())
-        apply(stores[-1], *(Transaction((), one) for one in changes[:count]))
-    for one in changes:
-        model.apply(Transaction((), one))
+        apply(stores[-1], *(Transaction((), operations) for operations in changes[:count]))
+    for operations in changes:
+        model.apply(Transaction((), operations))
     follow = Follow(*keys, 0)
-    expected = [one for one in model.changes if follow.concerns(one[1])]
+    expected = [change for change in model.changes if follow.concerns(change[1])]
     course = Course(*keys, after=0)
-    told: list[Update] = []
+    updates: list[Update] = []
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(queries, "FOUND_BYTES_MAX", 33 * found_max)
         for back in behind:
-            told += hear(stores[max(0, len(changes) - back)], course)
+            updates += hear(stores[max(0, len(changes) - back)], course)
         while course.after < stores[-1].revision:
-            told += hear(stores[-1], course)
-    found = [
-        (one.revision, one.key, one.item and one.item.value) for update in told for one in update.changes
+            updates += hear(stores[-1], course)
+    actual = [
+        (change.revision, change.key, change.item and change.item.value)
+        for update in updates
+        for change in update.changes
     ]
-    assert found == expected
-    revisions = [update.revision for update in told if update.changes]
+    assert actual == expected
+    revisions = [update.revision for update in updates if update.changes]
     assert revisions == sorted(set(revisions))
 
 
-def test_who_asks_for_what_is_no_longer_kept_is_told_what_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_compacted_revision_error_names_the_oldest_available_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CHANGES_MAX", 3)
     store = Store()
     apply(store, *(Put(b"k", b"%d" % number) for number in range(1, 6)))
-    with pytest.raises(Compacted, match="revision 2 is no longer kept: the oldest one that is, is 3") as gone:
+    with pytest.raises(
+        Compacted, match="revision 2 has been compacted: the oldest available revision is 3"
+    ) as raised:
         hear(store, Course(b"k", b"", after=1))
-    assert [one.revision for one in hear(store, Course(b"k", b"", after=gone.value.oldest - 1))] == [3, 4, 5]
+    assert [update.revision for update in hear(store, Course(b"k", b"", after=raised.value.oldest - 1))] == [
+        3,
+        4,
+        5,
+    ]
 
 
-def test_a_revision_larger_than_what_is_kept_is_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_revision_larger_than_the_history_limit_is_complete(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "CHANGES_MAX", 3)
     store = Store()
     apply(store, *(Put(b"%d" % number, b"") for number in range(5)), Delete(b"0", b"9"))
@@ -110,13 +118,13 @@ def test_a_revision_larger_than_what_is_kept_is_whole(monkeypatch: pytest.Monkey
     [
         (
             (Change(4, b"k", None),),
-            "at revision 4, expected one of the keys that were asked for, from revision 6",
+            "at revision 4, expected one of the requested keys, at revision 6 or later",
         ),
         ((Change(7, b"k", None), Change(6, b"k", None)), "at revision 6, expected"),
         ((Change(6, b"other", None),), "a change of b'other'"),
     ],
 )
-def test_an_answer_that_does_not_fit_is_refused(changes: tuple[Change, ...], found: str) -> None:
+def test_inconsistent_response_is_rejected(changes: tuple[Change, ...], found: str) -> None:
     with pytest.raises(RemoteProtocolError, match=found):
         Course(b"k", b"", after=5).take(Reply(0, Outcome(9), changes=changes))
 
@@ -124,15 +132,15 @@ def test_an_answer_that_does_not_fit_is_refused(changes: tuple[Change, ...], fou
 @pytest.mark.parametrize(
     ("prefix", "end"), [(b"a/", b"a0"), (b"a\xff", b"b"), (b"", b"\xff" * (KEY_BYTES_MAX + 1))]
 )
-def test_a_prefix_is_a_range(prefix: bytes, end: bytes) -> None:
+def test_prefix_is_converted_to_a_range(prefix: bytes, end: bytes) -> None:
     assert end_of(prefix) == end
 
 
-# Who waits
+# Waiting watchers
 
 
 class Setup:
-    """Watchers of one store, and what they hear."""
+    """The watchers of one store and the replies that they receive."""
 
     def __init__(self) -> None:
         self.store, self.watchers = Store(), Watchers()
@@ -143,41 +151,41 @@ class Setup:
 
     def tell(self, now_ns: int, trouble: str = "") -> list[Reply]:
         self.watchers.tell(self.store, now_ns, lambda: trouble)
-        heard = self.heard.copy()
+        replies = self.heard.copy()
         self.heard.clear()
-        return heard
+        return replies
 
 
-def test_who_waits_hears_of_his_keys_once_they_change_and_a_word_after_a_while() -> None:
+def test_watcher_gets_changes_to_its_keys_or_a_heartbeat() -> None:
     setup = Setup()
     setup.follow(1, b"a")
     setup.follow(2, b"b", now_ns=5)
-    setup.follow(3, b"b", after=7, now_ns=6)  # this member is behind
+    setup.follow(3, b"b", after=7, now_ns=6)  # this member is lagging
     assert setup.tell(6) == []
     apply(setup.store, Put(b"b", b"1"))
     assert setup.tell(7) == [Reply(2, Outcome(1, count=1), changes=(Change(1, b"b", Item(b"1", 1, 1)),))]
     assert setup.watchers.deadline_ns() == WORD_NS
     assert setup.tell(WORD_NS) == [Reply(1, Outcome(1))]
-    assert setup.tell(WORD_NS + 6, "nobody leads") == [Reply(3, None, "nobody leads")]
+    assert setup.tell(WORD_NS + 6, "no leader") == [Reply(3, None, "no leader")]
     assert setup.watchers.deadline_ns() is None
     setup.follow(4, b"a", after=1)
-    setup.watchers.give_up("it stops")
-    assert setup.tell(2 * WORD_NS) == [Reply(4, None, "it stops")]
+    setup.watchers.give_up("stopping")
+    assert setup.tell(2 * WORD_NS) == [Reply(4, None, "stopping")]
 
 
 @reaches("gateway.cluster.watchers.WATCHERS_MAX")
-def test_too_many_watchers_are_refused_and_those_that_wait_stay() -> None:
+def test_watchers_over_the_limit_are_rejected_and_existing_ones_stay() -> None:
     setup = Setup()
     for number in range(WATCHERS_MAX + 1):
         setup.follow(number, b"k")
-    assert setup.heard == [Reply(WATCHERS_MAX, None, f"{WATCHERS_MAX} watchers wait already")]
+    assert setup.heard == [Reply(WATCHERS_MAX, None, f"too many watches: the limit is {WATCHERS_MAX}")]
     level = setup.watchers.level()
     assert (level.depth, level.limit, level.lost) == (WATCHERS_MAX, WATCHERS_MAX, 1)
     apply(setup.store, Put(b"k", b"1"))
     assert len(setup.tell(0)) == WATCHERS_MAX + 1
 
 
-def test_a_store_that_came_as_a_snapshot_says_that_it_has_no_past() -> None:
+def test_store_from_a_snapshot_reports_that_it_has_no_history() -> None:
     setup = Setup()
     setup.follow(1, b"a")
     apply(setup.store, Put(b"b", b"1"))

@@ -1,6 +1,6 @@
-"""Real members that are watched while they are killed: every write is seen once, and in order.
+"""Real members are watched while they are killed, and every write is seen once and in order.
 
-Others ask them for changes all the time and never listen, which holds up neither writes nor who does.
+Other clients keep requesting changes without reading them, which blocks neither writes nor the watcher.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from tests.system.process import no_tracebacks
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
 PREFIX = b"recipe/"
-SEEN = 100  # writes before each trouble, and after the last
+SEEN = 100  # writes before each fault and after the last
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
-def test_the_member_that_tells_is_killed_and_another_one_goes_on(tmp_path: Path, algorithm: str) -> None:
+def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: Path, algorithm: str) -> None:
     times = {"heartbeat": "100ms", "election": "600ms"}
     members = Doubters(tmp_path) if algorithm == "pbft" else Members(tmp_path, algorithm=algorithm, **times)
     try:
@@ -40,10 +40,10 @@ def test_the_member_that_tells_is_killed_and_another_one_goes_on(tmp_path: Path,
 
 
 async def ask_and_not_listen(members: Members, number: int) -> None:
-    """Until the member has had enough, or the test: 30 answers with everything there was, every 10 ms."""
-    place, name = members.places[number], name_of(NAME, number)
+    """Request the full history 30 times every 10 ms without reading, until disconnected or cancelled."""
+    address, name = members.places[number], name_of(NAME, number)
     _, writer = await asyncio.open_connection(
-        place.host, place.port, ssl=members.tls(), server_hostname=name, limit=1
+        address.host, address.port, ssl=members.tls(), server_hostname=name, limit=1
     )
     follow = Follow(PREFIX, end_of(PREFIX), 0)
     with closing(writer), suppress(OSError):
@@ -54,7 +54,7 @@ async def ask_and_not_listen(members: Members, number: int) -> None:
 
 
 async def watch(members: Members) -> tuple[list[tuple[int, bytes]], list[tuple[int, bytes]]]:
-    """(revision, value) of all that was written, and of all that was seen."""
+    """Return the (revision, value) pairs that were written and those that were seen."""
     written: list[tuple[int, bytes]] = []
     seen: list[tuple[int, bytes]] = []
     is_over = False
@@ -71,17 +71,21 @@ async def watch(members: Members) -> tuple[list[tuple[int, bytes]], list[tuple[i
             writing = group.create_task(write(writer))
             killed = 0
             async for update in updates:
-                seen += [(update.revision, one.item.value) for one in update.changes if one.item is not None]
+                seen += [
+                    (update.revision, change.item.value)
+                    for change in update.changes
+                    if change.item is not None
+                ]
                 if not killed and len(seen) >= SEEN:
-                    (telling,) = watcher._watches
-                    killed = telling._order[0]
+                    (active_watch,) = watcher._watches
+                    killed = active_watch._order[0]
                     members.gateways[killed].kill()
                     before = len(seen)
                 if killed and len(seen) >= before + SEEN:
                     is_over = True
                 if writing.done() and update.revision >= written[-1][0]:
                     break
-            for one in deaf:
-                one.cancel()
-        assert telling._order[0] != killed
+            for task in deaf:
+                task.cancel()
+        assert active_watch._order[0] != killed
     return written, seen

@@ -1,4 +1,7 @@
-"""`script/torture cluster`: real members in trouble for as long as one likes; the last line is the result."""
+"""`script/torture cluster`: injects faults into real members for a given time.
+
+The last line is the result.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,10 @@ from tests.system.waiting import Background
 
 
 def main() -> int:
-    """1: what some client saw cannot have happened, or nobody answered any more."""
+    """Run the test.
+
+    Return 1 if the clients' history is not linearisable or the cluster stopped responding.
+    """
     parser = argparse.ArgumentParser(prog="script/torture cluster", description=__doc__)
     parser.add_argument("--minutes", type=float, default=10.0)
     parser.add_argument("--algorithm", choices=("raft", "paxos", "zab"), default="raft")
@@ -29,12 +35,12 @@ def main() -> int:
     is_good = False
     try:
         site.run(options.minutes * 60)
-        told = site.end()
+        report = site.end()
         no_tracebacks(site.members.gateways.values())
-        for fault in site.users.faults:
-            print(f"torture: {fault}", file=sys.stderr)
+        for violation in site.users.faults:
+            print(f"torture: {violation}", file=sys.stderr)
         is_good = not site.users.faults
-        print(f"cluster: seed {seed}, {told}")
+        print(f"cluster: seed {seed}, {report}")
     finally:
         site.members.stop()
         background.close()

@@ -1,4 +1,7 @@
-"""What happens to a real cluster: members killed, held, cut off, slowed down. Each trouble ends by itself."""
+"""Faults for a real cluster: members are killed, frozen, partitioned or slowed down.
+
+Each fault ends on its own.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,11 @@ from tests.system.waiting import LOOPBACK, Background
 from tests.system.wire import Wire
 
 BACK_S: Final = 30.0  # for a member to start on a busy machine, and for an election
-Trouble: TypeAlias = Callable[[float], None]  # lasts about so long
+Trouble: TypeAlias = Callable[[float], None]  # the argument is the approximate duration in seconds
 
 
 class Troubled:
-    """Three members whose every connection to each other is a wire of ours."""
+    """Three members whose connections to each other all pass through proxies that inject faults."""
 
     def __init__(self, folder: Path, background: Background, *, seed: int, **section: Any) -> None:
         self.wires: Final = {(a, b): Wire(background, 0) for a in (1, 2, 3) for b in (1, 2, 3) if a != b}
@@ -38,7 +41,10 @@ class Troubled:
         return MemberAddress(LOOPBACK, self.wires[start, end].port) if start != end else None
 
     def run(self, seconds: float) -> None:
-        """One after the other, each kind as often; after each the users must get answers again."""
+        """Inject faults in turn, each kind equally often.
+
+        After each, the clients must get responses again.
+        """
         ends = time.monotonic() + seconds
         kinds: list[Trouble] = []
         while time.monotonic() < ends:
@@ -48,30 +54,30 @@ class Troubled:
                     self.deafen_leader, self.slow_down, self.fray,
                 ]  # fmt: skip
                 self.chance.shuffle(kinds)
-            trouble = kinds.pop()
-            trouble(self.chance.uniform(0.2, 2.5))
-            self.counts[trouble.__name__.replace("_", " ")] += 1
+            inject = kinds.pop()
+            inject(self.chance.uniform(0.2, 2.5))
+            self.counts[inject.__name__.replace("_", " ")] += 1
             self.users.await_progress(within_s=BACK_S)
             self.users.judge()
 
     def end(self) -> str:
-        """All of it in a line."""
+        """Stop the clients and return a one-line summary."""
         self.users.end()
         kinds = ", ".join(f"{count} x {name}" for name, count in sorted(self.counts.items()))
         return f"{kinds}; {self.users.line()}"
 
-    # What happens
+    # Faults
 
     def kill_leader(self, seconds: float) -> None:
-        """SIGKILL, and back a little later."""
+        """Kill the leader with SIGKILL, and restart it after `seconds`."""
         self._kill(seconds, self.members.leader())
 
     def kill_one(self, seconds: float) -> None:
-        """Whoever it is."""
+        """Kill and restart a random member."""
         self._kill(seconds, self.chance.choice(self.members.numbers))
 
     def kill_all(self, seconds: float) -> None:
-        """As a power cut of the whole site, without what a disk may forget."""
+        """Kill all members, like a site-wide power cut but without losing unsynced data."""
         self._kill(seconds / 4, *self.members.numbers)
 
     def _kill(self, seconds: float, *numbers: int) -> None:
@@ -84,14 +90,14 @@ class Troubled:
             self.members.gateways[number].await_log("gateway runs")
 
     def hold_leader(self, seconds: float) -> None:
-        """SIGSTOP: it wakes up and believes that it still leads."""
+        """Freeze the leader with SIGSTOP. When it resumes, it still believes that it is the leader."""
         leader = self.members.leader()
         self.members.hold(leader)
         time.sleep(seconds)
         self.members.release(leader)
 
     def cut_off_leader(self, seconds: float) -> None:
-        """Nothing gets through to or from it; nobody is told."""
+        """Silently drop all traffic to and from the leader."""
         leader = self.members.leader()
         around = [wire for ends, wire in self.wires.items() if leader in ends]
         for wire in around:
@@ -100,7 +106,7 @@ class Troubled:
         self._mend(around)
 
     def deafen_leader(self, seconds: float) -> None:
-        """Others hear it, it hears nobody."""
+        """Drop the traffic on connections to the leader, but not on those from it."""
         leader = self.members.leader()
         around = [wire for (_, to), wire in self.wires.items() if to == leader]
         for wire in around:
@@ -111,10 +117,10 @@ class Troubled:
     def _mend(self, wires: list[Wire]) -> None:
         for wire in wires:
             wire.is_swallowing = False
-            wire.cut()  # TLS cannot go on behind a gap
+            wire.cut()  # TLS cannot continue after lost bytes
 
     def slow_down(self, seconds: float) -> None:
-        """Each way takes longer, some much longer."""
+        """Add a random delay to each connection."""
         for wire in self.wires.values():
             wire.delay_s = self.chance.uniform(0.005, 0.15)
         time.sleep(seconds)
@@ -122,7 +128,7 @@ class Troubled:
             wire.delay_s = 0.0
 
     def fray(self, seconds: float) -> None:
-        """Connections break in the middle of a frame, again and again."""
+        """Repeatedly break connections in the middle of a frame."""
         cuts = random.Random(self.chance.random())
         for wire in self.wires.values():
             wire.cut_after = lambda: cuts.randint(2_000, 40_000)

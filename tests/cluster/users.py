@@ -1,4 +1,7 @@
-"""People who use a real cluster while it has trouble, and note what they saw: every key is judged."""
+"""Clients that use a real cluster during faults and record their calls.
+
+Each key is checked for linearisability.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,13 @@ from tests.simulation.history import Call, Verdict, check_key
 from tests.system.waiting import Background, until
 
 CLIENTS: Final = 5
-CALLS_OF_KEY: Final = 200  # then comes another key: there are too many orders of more
+CALLS_OF_KEY: Final = 200  # then the next key is used, because longer histories take too long to check
 PAUSE_S: Final = 0.01
 BUDGET: Final = 2_000_000
 
 
 class Users:
-    """Some clients on a loop beside the test."""
+    """Several clients that run on a background event loop."""
 
     def __init__(
         self, background: Background, connect: Callable[[], ClusterClient], *, seed: int, count: int = CLIENTS
@@ -59,8 +62,8 @@ class Users:
         kind = self._chance.random()
         if kind < 0.4:
             call.is_read = True
-            held = await client.get(call.key)
-            seen[call.key] = call.seen = None if held is None else held.value
+            item = await client.get(call.key)
+            seen[call.key] = call.seen = None if item is None else item.value
             return
         call.written = b"%d.%d" % (call.client, self.asked)
         if kind < 0.7:
@@ -74,7 +77,7 @@ class Users:
             seen[call.key] = call.written
 
     def await_progress(self, *, within_s: float) -> None:
-        """What was acknowledged before proves nothing: some new writes must be."""
+        """Wait for new requests to succeed. Earlier responses do not show that the cluster has recovered."""
         before = self.answered
         until(
             lambda: self.answered >= before + 2 * CLIENTS or self._crashed(),
@@ -89,14 +92,14 @@ class Users:
         return False
 
     def judge(self, *, is_end: bool = False) -> None:
-        """Look through the keys that nobody uses any more."""
+        """Check the histories of the keys that are no longer in use."""
 
-        def take() -> dict[bytes, list[Call]]:
+        def pop_finished() -> dict[bytes, list[Call]]:
             newest = self.asked // CALLS_OF_KEY
             ready = [key for key in self._calls if is_end or int(key[4:]) < newest - 1]
             return {key: self._calls.pop(key) for key in ready}
 
-        for key, calls in self._background.do(take).items():
+        for key, calls in self._background.do(pop_finished).items():
             calls = [call for call in calls if not (call.is_read and call.ended is None)]
             verdict = check_key(calls, BUDGET)
             self.keys += 1
@@ -104,7 +107,7 @@ class Users:
                 self.faults.append(f"{key.decode()}: {verdict.value} in {len(calls)} calls")
 
     def end(self) -> None:
-        """Let them finish, read everything once more, and judge."""
+        """Stop the clients, read every key once more, and check all histories."""
         self._is_over = True
         for life in self._lives:
             life.result(patience(60))
@@ -115,12 +118,12 @@ class Users:
         async with self._connect() as client:
             for key, calls in list(self._calls.items()):
                 call = Call(CLIENTS, key, time.monotonic_ns(), is_read=True)
-                held = await client.get(key)
-                call.seen, call.ended = None if held is None else held.value, time.monotonic_ns()
+                item = await client.get(key)
+                call.seen, call.ended = None if item is None else item.value, time.monotonic_ns()
                 calls.append(call)
 
     def line(self) -> str:
-        """All of it in one."""
+        """Return a one-line summary."""
         return (
             f"{self.answered} of {self.asked} requests answered, {self.unknown} unknown, "
             f"{self.keys} keys judged, {len(self.faults)} faults"

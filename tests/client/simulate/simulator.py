@@ -1,4 +1,4 @@
-"""`gateway simulate PROTOCOL` as a process, ready when it says so."""
+"""Runs `gateway simulate PROTOCOL` as a process and waits until it reports that it is listening."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ READY = re.compile(r"listening on (?:\w+ )?(\S+) for link (\S+), (?:units|statio
 
 
 class Running(NamedTuple):
-    """`addresses`: of its links, in order."""
+    """A running simulator and the addresses of its links, in order."""
 
     process: subprocess.Popen[str]
     addresses: list[str]
 
     @property
     def port(self) -> int:
-        """Of the first link."""
+        """The port of the first link."""
         return int(self.addresses[0].rpartition(":")[2])
 
     def tell(self, line: str) -> str:
-        """Type a line; its answer."""
+        """Send a line to the simulator and return its response."""
         assert self.process.stdin is not None
         assert self.process.stdout is not None
         self.process.stdin.write(line + "\n")
@@ -45,7 +45,7 @@ class Running(NamedTuple):
 def simulator(
     *arguments: str, links: int = 1, protocol: str = "modbus", folder: Path | None = None
 ) -> Iterator[Running]:
-    """Running, with so many links; ended on the way out. `folder`: where it is started."""
+    """Start a simulator with `links` links in the working directory `folder`, and kill it on exit."""
     pipe, command = subprocess.PIPE, [*COMMAND, protocol, *arguments]
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
     with subprocess.Popen(
@@ -54,15 +54,15 @@ def simulator(
         try:
             assert process.stdout is not None
             lines = [process.stdout.readline() for _ in range(links)]
-            found = [READY.fullmatch(line) for line in lines]
-            assert all(found), lines
-            yield Running(process, [match[1] for match in found if match])
+            matches = [READY.fullmatch(line) for line in lines]
+            assert all(matches), lines
+            yield Running(process, [match[1] for match in matches if match])
         finally:
             process.kill()
 
 
 class Done(NamedTuple):
-    """What a command came to."""
+    """The exit code and output of a command."""
 
     returncode: int
     stdout: str
@@ -70,7 +70,7 @@ class Done(NamedTuple):
 
 
 def gateway(*arguments: str, columns: int = 80) -> Done:
-    """`gateway ARGUMENTS` in this process, without a terminal."""
+    """Run `gateway ARGUMENTS` in this process, without a terminal."""
     out, err = io.StringIO(), io.StringIO()
     environment = {"COLUMNS": str(columns), "TERM": "dumb"}
     with (

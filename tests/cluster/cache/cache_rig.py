@@ -12,7 +12,7 @@ from tests.cluster.credentials import a_member, client_of
 
 
 class Site:
-    """A member that comes and goes, and a gateway outside with its copy."""
+    """A member that can be started and stopped, and a cache on a gateway outside the cluster."""
 
     def __init__(self, folder, certificates):
         self.folder, self.certificates = folder, certificates
@@ -30,11 +30,11 @@ class Site:
         if self.member is None:
             raise GatewayError("nobody is there")
         async with client_of(self.member, self.certificates, patience_s=20) as client:
-            look = client.look
+            original = client.look
 
             async def counted(*range_):
                 self.asked += 1
-                return await look(*range_)
+                return await original(*range_)
 
             client.look = counted
             yield client
@@ -60,9 +60,9 @@ class Site:
 
 async def until(condition):
     async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - nobody tells
+        while not condition():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.005)
 
 
-def value_of(answer):
-    return answer.copy.value
+def value_of(result):
+    return result.copy.value

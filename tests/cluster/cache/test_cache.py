@@ -1,4 +1,4 @@
-"""The service around the copy of a cluster's store."""
+"""The service that manages the cache of a cluster's store."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ from gateway.disk.filesystem import RealFileSystem
 from tests.dead_port import dead_port
 
 
-def test_it_goes_on_where_new_certificates_cannot_be_used(tmp_path):
+def test_service_keeps_running_if_new_certificates_are_unusable(tmp_path):
     async def main(port):
         async with Supervisor() as supervisor:
             service = CacheService(

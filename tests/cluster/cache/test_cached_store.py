@@ -1,4 +1,4 @@
-"""A copy of a real member's store: quick, right, and there while the member is away."""
+"""The cache of a real member's store is fast, correct, and available while the member is offline."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -27,19 +27,19 @@ def site(tmp_path, certificates):
     return Site(tmp_path, certificates)
 
 
-def test_what_was_asked_for_once_is_here_and_follows_the_store(site):
+def test_key_is_fetched_once_and_then_follows_the_store(site):
     async def go():
         async with site.reached() as client, site.cache() as cache:
             await client.put(b"recipe", b"1")
             await until(lambda: cache.is_fresh)
             before = site.asked
-            answers = await asyncio.gather(*[cache.get(b"recipe") for _ in range(50)])
-            assert {value_of(one) for one in answers} == {b"1"}
+            results = await asyncio.gather(*[cache.get(b"recipe") for _ in range(50)])
+            assert {value_of(result) for result in results} == {b"1"}
             assert value_of(await cache.get(b"none")) is None
             for _ in range(10):
                 assert value_of(await cache.get(b"recipe")) == b"1"
                 assert value_of(await cache.get(b"none")) is None
-            assert site.asked == before + 2  # once for each, also for the one that is missing
+            assert site.asked == before + 2  # once per key, including the missing one
             await client.put(b"recipe", b"2")
             revision = await client.put(b"none", b"3")
             await until(lambda: cache.revision >= revision)
@@ -51,7 +51,7 @@ def test_what_was_asked_for_once_is_here_and_follows_the_store(site):
     asyncio.run(go())
 
 
-def test_copies_outlive_the_line_and_a_restart_and_say_how_old_they_are(site):
+def test_copies_survive_a_disconnect_and_a_restart_and_report_their_age(site):
     async def go():
         async with AsyncExitStack() as stack:
             client = await stack.enter_async_context(site.reached())
@@ -62,10 +62,10 @@ def test_copies_outlive_the_line_and_a_restart_and_say_how_old_they_are(site):
                 await until(lambda: cache.is_fresh and len(cache.sieve) == 3)
         async with site.cache(pinned=(b"recipe/",)) as cache:
             await until(lambda: cache.revision)
-            answer = await cache.get(b"recipe/1")
-            assert (value_of(answer), answer.age_s > 0) == (b"1", True)
+            result = await cache.get(b"recipe/1")
+            assert (value_of(result), result.age_s > 0) == (b"1", True)
             copies, age_s, is_all = await cache.find(b"recipe/")
-            assert ([one.value for one in copies], age_s > 0, is_all) == ([b"0", b"1", b"2"], True, True)
+            assert ([copy.value for copy in copies], age_s > 0, is_all) == ([b"0", b"1", b"2"], True, True)
             with pytest.raises(Unreached, match="nobody is there"):
                 await cache.get(b"other")
             with pytest.raises(Unreached, match="nobody is there"):
@@ -78,7 +78,7 @@ def test_copies_outlive_the_line_and_a_restart_and_say_how_old_they_are(site):
     asyncio.run(go())
 
 
-def test_changes_made_while_nobody_is_reached_arrive_in_order_after_a_restart(site):
+def test_offline_changes_are_delivered_in_order_after_a_restart(site):
     async def go():
         async with site.cache(is_back=True) as cache:
             await until(lambda: cache.trouble == "nobody is there")
@@ -100,7 +100,7 @@ def test_changes_made_while_nobody_is_reached_arrive_in_order_after_a_restart(si
     asyncio.run(go())
 
 
-def test_after_too_long_an_absence_copies_are_asked_for_again(site, monkeypatch):
+def test_copies_are_refetched_after_a_long_disconnect(site, monkeypatch):
     monkeypatch.setattr("gateway.cluster.store.CHANGES_MAX", 3)
 
     async def go():
@@ -118,7 +118,7 @@ def test_after_too_long_an_absence_copies_are_asked_for_again(site, monkeypatch)
     asyncio.run(go())
 
 
-def test_a_restart_soon_after_a_long_absence_takes_no_old_copy_for_a_new_one(site, monkeypatch):
+def test_restart_soon_after_a_long_disconnect_serves_no_stale_copy(site, monkeypatch):
     monkeypatch.setattr("gateway.cluster.store.CHANGES_MAX", 3)
 
     async def go():
@@ -134,7 +134,7 @@ def test_a_restart_soon_after_a_long_absence_takes_no_old_copy_for_a_new_one(sit
                 await client.put(b"recipe", b"%d" % number)
             async with site.cache(pinned=(b"pinned",)) as cache:
                 await until(lambda: cache.is_fresh)
-                await cache.get(b"other")  # which notes up to where everything was heard
+                await cache.get(b"other")  # this persists the revision up to which changes were received
             async with site.cache(pinned=(b"pinned",)) as cache:
                 await until(lambda: cache.is_fresh)
                 assert value_of(await cache.get(b"recipe")) == b"9"
@@ -146,15 +146,17 @@ def test_a_restart_soon_after_a_long_absence_takes_no_old_copy_for_a_new_one(sit
     asyncio.run(go())
 
 
-def test_the_age_of_a_copy_counts_the_time_in_which_the_gateway_was_off(site):
+def test_age_of_a_copy_includes_the_gateways_downtime(site):
     async def go():
         async with site.reached() as client, site.cache() as cache:
             await client.put(b"recipe", b"1")
             await until(lambda: cache.is_fresh)
             await cache.get(b"recipe")
         file = CacheFile(site.folder / "cache")
-        heard, _, _ = file.open()
-        file.keep((), gone=(), heard=KnownRevision(heard.revision, heard.at_s - 86_400), now_s=heard.at_s)
+        position, _, _ = file.open()
+        file.keep(
+            (), gone=(), heard=KnownRevision(position.revision, position.at_s - 86_400), now_s=position.at_s
+        )
         file.close()
         async with site.cache() as cache:
             await until(lambda: cache.revision)
@@ -163,7 +165,7 @@ def test_the_age_of_a_copy_counts_the_time_in_which_the_gateway_was_off(site):
     asyncio.run(go())
 
 
-def test_a_full_disk_costs_copies_and_neither_answers_nor_the_truth(site):
+def test_full_disk_drops_copies_but_responses_stay_correct(site):
     async def go():
         async with site.reached() as client, site.cache() as cache:
             await client.put(b"recipe", b"1")
@@ -181,7 +183,7 @@ def test_a_full_disk_costs_copies_and_neither_answers_nor_the_truth(site):
             await cache._in_thread(lambda: cache._file._file.execute("PRAGMA query_only = 0"))
             await cache.get(b"nothing")
             assert not cache.disk_trouble
-        async with site.cache() as cache:  # nothing outdated was left behind
+        async with site.cache() as cache:  # no stale copy was left on disk
             await until(lambda: cache.revision)
             with pytest.raises(Unreached):
                 await cache.get(b"recipe")
@@ -189,12 +191,14 @@ def test_a_full_disk_costs_copies_and_neither_answers_nor_the_truth(site):
     asyncio.run(go())
 
 
-def test_changes_that_wait_have_a_limit_in_bytes_and_need_a_disk(site):
+def test_write_queue_is_limited_in_bytes_and_needs_a_writable_disk(site):
     async def go():
         async with site.cache(is_back=True, bytes_max=2000) as cache:
             await until(lambda: cache.trouble == "nobody is there")
             await cache.change(b"a", bytes(1500))
-            with pytest.raises(Unreached, match="changes of 1501 bytes wait for the store already"):
+            with pytest.raises(
+                Unreached, match="the write queue has reached `max` with 1501 bytes of changes"
+            ):
                 await cache.change(b"b", bytes(1500))
             await cache._in_thread(lambda: cache._file._file.execute("PRAGMA query_only = 1"))
             with pytest.raises(StorageError, match="readonly database"):
@@ -204,7 +208,7 @@ def test_changes_that_wait_have_a_limit_in_bytes_and_need_a_disk(site):
     asyncio.run(go())
 
 
-def test_who_asks_for_changes_hears_each_once_by_one_watch(site, monkeypatch):
+def test_polling_for_changes_reuses_one_watch_and_returns_each_once(site, monkeypatch):
     monkeypatch.setattr("gateway.cluster.cache.followers.IDLE_MAX", 2)
 
     async def go():
@@ -214,18 +218,18 @@ def test_who_asks_for_changes_hears_each_once_by_one_watch(site, monkeypatch):
                 await cache.changes(b"a", b"b", after=None)
             async with site.reached() as client:
                 await until(lambda: cache.is_fresh)
-                after, heard = cache.revision, []
+                after, received = cache.revision, []
                 watches = []
                 watch = cache._followers._watch
-                cache._followers._watch = lambda *asked: watches.append(asked) or watch(*asked)
+                cache._followers._watch = lambda *arguments: watches.append(arguments) or watch(*arguments)
                 for number in range(5):
                     last = await client.put(b"a%d" % number, b"x")
                     await client.put(b"b", b"x")
                     while after < last:
                         update = await cache.changes(b"a", b"b", after=after)
-                        heard += [change.key for change in update.changes]
+                        received += [change.key for change in update.changes]
                         after = update.revision
-                assert heard == [b"a%d" % number for number in range(5)]
+                assert received == [b"a%d" % number for number in range(5)]
                 assert len(watches) == 1
                 for start in range(4):
                     await cache.changes(b"a", b"b", after=start)
@@ -234,7 +238,7 @@ def test_who_asks_for_changes_hears_each_once_by_one_watch(site, monkeypatch):
     asyncio.run(go())
 
 
-def test_it_keeps_to_its_size_and_forgets_what_nobody_asks_for(site):
+def test_cache_respects_its_size_and_expires_unused_keys(site):
     async def go():
         async with site.reached() as client, site.cache(bytes_max=10_000, keep_s=-10.0) as cache:
             await until(lambda: cache.is_fresh)
@@ -243,15 +247,15 @@ def test_it_keeps_to_its_size_and_forgets_what_nobody_asks_for(site):
                 await cache.get(b"%02d" % number)
             assert cache.sieve.size <= 10_000
             assert cache.sieve.evicted == 40
-            kept = await cache._in_thread(lambda: cache._file.read_range(b"", b"\xff", 100))
-            assert len(kept) == 10
+            stored = await cache._in_thread(lambda: cache._file.read_range(b"", b"\xff", 100))
+            assert len(stored) == 10
             await cache._forget_old()
             assert len(cache.sieve) == 0
 
     asyncio.run(go())
 
 
-def test_a_damaged_file_is_set_aside_and_others_are_said_with_their_name(tmp_path):
+def test_corrupt_file_is_renamed_and_other_errors_name_the_file(tmp_path):
     (tmp_path / "cache").write_bytes(b"no database" * 100)
     file = CacheFile(tmp_path / "cache")
     assert file.open() == (KnownRevision(0, 0), [], [])

@@ -1,4 +1,6 @@
-"""Copies of a real member's files: read through, written through and back, bounded, fetched once."""
+"""Cached copies of a real member's files: read-through, write-through, write-back, bounded, and
+fetched once.
+"""
 
 import asyncio
 import hashlib
@@ -35,9 +37,9 @@ def _in_a_hurry(monkeypatch):
 
 
 class FileSite(Site):
-    """Its gateway outside has copies of files, too."""
+    """A site whose cache also holds copies of files."""
 
-    beside = None  # with a `cache` on a member: its own contents
+    beside = None  # the member's own contents, if the cache runs on a member
 
     def copies(self, bytes_max):
         tls = contexts(self.certificates.files(client_name_of(NAME)))[0]
@@ -46,8 +48,8 @@ class FileSite(Site):
         async def link(node):
             if self.member is None:
                 return "nobody is there"
-            places = {1: MemberAddress(*self.member.incoming.listener.bound)}
-            return await open_link(NAME, node, places=places, clock=SystemClock(), tls=tls)
+            addresses = {1: MemberAddress(*self.member.incoming.listener.bound)}
+            return await open_link(NAME, node, places=addresses, clock=SystemClock(), tls=tls)
 
         exchange = FileExchange(contents, lambda: [1], link, worker=worker, clock=SystemClock())
         return FileCopies(contents, exchange, bytes_max=lambda: bytes_max, worker=worker, beside=self.beside)
@@ -70,7 +72,7 @@ def data_of(number, size=300_000):
 
 
 async def new(cache, data):
-    """As somebody uploads it."""
+    """Add a file as an upload would, and return its reference."""
     content = await cache.files.worker.run(cache.files.contents.new)
     await cache.files.worker.run(lambda: content.add(data))
     reference = FileReference(await cache.files.worker.run(content.keep), content.size)
@@ -78,50 +80,50 @@ async def new(cache, data):
     return reference
 
 
-def test_files_are_written_through_and_read_by_others_once(site, tmp_path):
+def test_file_is_written_through_and_fetched_once_by_another_cache(site, tmp_path):
     async def go():
         async with site.reached(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
             reference = await new(cache, data_of(1))
             assert await cache.change(b"file", reference.line().encode()) > 0
-            held = site.member.files.contents.path(reference.digest)
-            assert held.read_bytes() == data_of(1)
+            stored = site.member.files.contents.path(reference.digest)
+            assert stored.read_bytes() == data_of(1)
             site.folder = tmp_path / "other"
             async with site.cache() as other:
                 await until(lambda: other.is_fresh)
                 assert FileReference.of(value_of(await other.get(b"file"))) == reference
-                asked = []
+                fetched = []
                 pull = other.files.exchange.fetch
-                other.files.exchange.fetch = lambda one: asked.append(one) or pull(one)
+                other.files.exchange.fetch = lambda file: fetched.append(file) or pull(file)
                 await asyncio.gather(*[other.files.have(reference) for _ in range(20)])
-                assert asked == [reference]
+                assert fetched == [reference]
                 assert other.files.contents.read(reference.digest, 0, 400_000) == data_of(1)
 
     asyncio.run(go())
 
 
-def test_a_file_waits_on_disk_and_nothing_waits_for_it(site):
+def test_queued_file_stays_on_disk_and_does_not_block_other_changes(site):
     async def go():
         async with site.cache(is_back=True) as cache:
             await until(lambda: cache.trouble == "nobody is there")
             reference = await new(cache, data_of(1))
             assert await cache.change(b"file", reference.line().encode()) == 0
             await cache.change(b"setpoint", b"1")
-            with pytest.raises(GatewayError, match="wait for the store already, `max` is full"):
+            with pytest.raises(GatewayError, match="the write queue has reached `max`"):
                 await cache.change(b"more", FileReference("a" * 64, 900_000).line().encode())
         async with site.cache(is_back=True) as cache:
             deliver, may_go = cache.files.exchange.deliver, asyncio.Event()
 
-            async def slow(one):
+            async def slow(file):
                 await may_go.wait()
-                await deliver(one)
+                await deliver(file)
 
             cache.files.exchange.deliver = slow
             async with site.reached() as client:
                 await until(lambda: list(cache.waiting) == [b"file"])
                 assert (await client.get(b"setpoint")).value == b"1"
                 cache.files.sieve.bytes_max = 0
-                assert cache.files.sieve.make_room() == []  # it is nowhere else
+                assert cache.files.sieve.make_room() == []  # this is the only copy
                 may_go.set()
                 await until(lambda: not cache.waiting)
                 assert (await client.get(b"file")).value == reference.line().encode()
@@ -131,8 +133,8 @@ def test_a_file_waits_on_disk_and_nothing_waits_for_it(site):
     asyncio.run(go())
 
 
-def test_an_older_file_does_not_come_back_after_a_newer_value(site):
-    """It waits beside the others, and the gateway may end before its turn."""
+def test_older_queued_file_does_not_overwrite_a_newer_value(site):
+    """Files are queued separately from values, and the gateway may stop before the file is sent."""
 
     async def go():
         async with site.cache(is_back=True) as cache:
@@ -140,7 +142,7 @@ def test_an_older_file_does_not_come_back_after_a_newer_value(site):
             reference = await new(cache, data_of(1))
             await cache.change(b"key", reference.line().encode())
             await cache.change(b"key", b"newer")
-            cache._changes._lanes[True].clear()  # it has no turn
+            cache._changes._lanes[True].clear()  # the file is never sent
             async with site.reached() as client:
                 await until(lambda: not cache.waiting)
                 assert (await client.get(b"key")).value == b"newer"
@@ -151,7 +153,7 @@ def test_an_older_file_does_not_come_back_after_a_newer_value(site):
     asyncio.run(go())
 
 
-def test_a_member_has_no_second_copy(site, tmp_path):
+def test_cache_on_a_member_shares_the_members_copy(site, tmp_path):
     async def go():
         async with site.reached():
             site.beside = site.member.files.contents
@@ -159,19 +161,22 @@ def test_a_member_has_no_second_copy(site, tmp_path):
                 await until(lambda: cache.is_fresh)
                 reference = await new(cache, data_of(1))
                 await cache.change(b"file", reference.line().encode())
-                here, there = cache.files.contents.path(reference.digest), site.beside.path(reference.digest)
-                assert here.samefile(there)
+                cached, original = (
+                    cache.files.contents.path(reference.digest),
+                    site.beside.path(reference.digest),
+                )
+                assert cached.samefile(original)
                 site.folder = tmp_path / "again"
-                async with site.cache() as again:
-                    again.files.exchange = None  # nobody is asked
-                    await again.files.have(reference)
-                    assert again.files.contents.path(reference.digest).samefile(there)
-                    again.files.exchange = cache.files.exchange
+                async with site.cache() as second:
+                    second.files.exchange = None  # nothing may be fetched
+                    await second.files.have(reference)
+                    assert second.files.contents.path(reference.digest).samefile(original)
+                    second.files.exchange = cache.files.exchange
 
     asyncio.run(go())
 
 
-def test_copies_keep_to_their_size_and_their_time(site):
+def test_copies_respect_the_size_and_age_limits(site):
     async def go():
         async with site.reached(), site.cache(bytes_max=1_000_000) as cache:
             await until(lambda: cache.is_fresh)
@@ -182,8 +187,8 @@ def test_copies_keep_to_their_size_and_their_time(site):
                 await cache.files.make_room()
             folder = cache.files.contents.directory
             assert sum([path.stat().st_size for path in folder.iterdir()]) <= 1_000_000
-            await cache.files.have(references[0])  # the members have it
-            with pytest.raises(GatewayError, match="expected at most `max` of the cache"):
+            await cache.files.have(references[0])  # fetched again from the members
+            with pytest.raises(GatewayError, match="expected at most the cache's `max` size"):
                 await new(cache, data_of(9, 1_200_000))
             for entry in cache.files.sieve:
                 entry.is_visited = False
@@ -194,7 +199,7 @@ def test_copies_keep_to_their_size_and_their_time(site):
     asyncio.run(go())
 
 
-def test_pinned_files_come_by_themselves_and_go_with_their_key(site, tmp_path):
+def test_pinned_files_are_fetched_automatically_and_released_with_their_key(site, tmp_path):
     async def go():
         async with site.reached(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
@@ -211,16 +216,16 @@ def test_pinned_files_come_by_themselves_and_go_with_their_key(site, tmp_path):
     asyncio.run(go())
 
 
-def test_a_content_that_no_member_has_is_said(site):
+def test_content_that_no_member_has_is_reported(site):
     async def go():
         async with site.reached(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
-            with pytest.raises(NoAnswer, match="no member that is reached has the content"):
+            with pytest.raises(NoAnswer, match="no reachable member has the content"):
                 await cache.files.have(FileReference("a" * 64, 10))
         async with site.cache() as cache:
             reference = await new(cache, b"x")
             with pytest.raises(
-                NoAnswer, match="no member has the file, a majority is needed: member 1: nobody"
+                NoAnswer, match="no member has the file, but a majority is needed: member 1: nobody"
             ):
                 await cache.files.deliver(reference)
 

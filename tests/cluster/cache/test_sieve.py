@@ -1,4 +1,4 @@
-"""What goes first when a cache is full."""
+"""The eviction order of the SIEVE cache."""
 
 import random
 
@@ -7,14 +7,14 @@ from tests.declared_limits import reaches
 
 
 def filled(sieve, *keys, size=1):
-    gone = []
+    evicted = []
     for key in keys:
         sieve.put(key, size, 1)
-        gone += sieve.make_room()
-    return gone
+        evicted += sieve.make_room()
+    return evicted
 
 
-def test_the_hand_passes_what_was_asked_for_and_goes_on_from_there():
+def test_hand_skips_visited_entries_and_resumes_from_there():
     sieve = Sieve(7)
     assert filled(sieve, *"ABCDEFG") == []
     for key in "ABG":
@@ -27,35 +27,35 @@ def test_the_hand_passes_what_was_asked_for_and_goes_on_from_there():
 
 
 @reaches("gateway.cluster.cache.config.CacheSection.max_bytes")
-def test_it_never_holds_more_than_it_may_and_never_drops_what_is_held():
+def test_size_is_bounded_and_held_entries_are_never_evicted():
     dice, sieve = random.Random(6), Sieve(1000)
     for number in range(20):
         sieve.put(f"held {number}", 10, 1).is_held = True
-    known = {}
+    sizes = {}
     for number in range(20_000):
         key = f"{int(dice.paretovariate(0.5)) % 500}"
         if entry := sieve.get(key):
             entry.is_visited = True
             if dice.random() < 0.1:
                 sieve.remove(key)
-                known.pop(key)
+                sizes.pop(key)
             continue
-        known[key] = dice.randrange(1, 60)
-        sieve.put(key, known[key], number)
-        for gone in sieve.make_room():
-            known.pop(gone)
-        assert sieve.size == sum(known.values()) + 200 <= 1000
-        assert len(sieve) == len(known) + 20
+        sizes[key] = dice.randrange(1, 60)
+        sieve.put(key, sizes[key], number)
+        for evicted in sieve.make_room():
+            sizes.pop(evicted)
+        assert sieve.size == sum(sizes.values()) + 200 <= 1000
+        assert len(sieve) == len(sizes) + 20
 
 
-def test_full_of_what_is_held_it_ends():
+def test_eviction_terminates_if_all_entries_are_held():
     sieve = Sieve(5)
     for number in range(10):
         sieve.put(number, 1, 1).is_held = True
     assert sieve.make_room() == []
 
 
-def test_popular_keys_are_there_more_often_than_with_the_oldest_first():
+def test_popular_keys_miss_less_often_than_with_fifo():
     def misses(visits):
         dice, sieve, missed = random.Random(7), Sieve(100), 0
         for _ in range(30_000):
