@@ -1,6 +1,6 @@
-"""The tables of keys in the manual, from the models. Run as a program it writes them.
+"""The manual's tables of configuration keys, generated from the models. Run this module to update them.
 
-A key that a model shares with one of `SHARED` is left out where that one has a table of its own.
+A key inherited from a model in `SHARED` is omitted, because that model has its own table.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ TABLE = re.compile(r"<!-- keys: (\w+) -->\n(?:\|.*\n)*")
 
 
 def with_tables(text: str, models: tuple[type[Model], ...]) -> str:
-    """The text with every table of keys as the models have it."""
+    """Return the text with every key table regenerated from the models."""
     tables = {model.__name__: key_table(model, known=SHARED) for model in models}
     return TABLE.sub(lambda found: f"<!-- keys: {found[1]} -->\n{tables[found[1]]}", text)
 

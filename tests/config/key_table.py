@@ -1,4 +1,4 @@
-"""Tables of keys for the manual, made from the models: key, default, what it is."""
+"""Generate the manual's tables of configuration keys (key, default, description) from the models."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _REQUIRED: Final = "required"
 
 
 def key_table(model: type[Model], *, known: tuple[type[Model], ...] = ()) -> str:
-    """A Markdown table of the keys of a model, in the order of the model.
+    """Return a Markdown table of a model's keys, in declaration order.
 
-    Keys that the model has unchanged from one of `known` are left out: they have a table of their own.
+    Keys inherited unchanged from a model in `known` are omitted, because it has its own table.
     """
     bases = [base for base in known if base is not model and issubclass(model, base)]
     lines = ["| key | default | what it is |", "|---|---|---|"]

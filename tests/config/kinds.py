@@ -1,4 +1,4 @@
-"""The table of kinds that `app` hands over, for tests of the configuration."""
+"""Re-export of the table of driver and uplink kinds from `app`, for configuration tests."""
 
 from __future__ import annotations
 

@@ -17,7 +17,8 @@ class SchemaField(NamedTuple):
     """One key of the schema."""
 
     path: tuple[str, ...]
-    constants: tuple[tuple[int, str, Any], ...]  # such as the `driver` of its link: depth, key and value
+    # (depth, key, value) of discriminators, such as a link's `driver`
+    constants: tuple[tuple[int, str, Any], ...]
     mark: str  # `x-secret`, or empty
     types: frozenset[str]
 
@@ -25,7 +26,7 @@ class SchemaField(NamedTuple):
 @cache
 def schema_fields() -> tuple[SchemaField, ...]:
     """Return every key, once for each definition that has it and each section that uses the definition."""
-    whole = schema(kinds())
+    full_schema = schema(kinds())
     seen: set[tuple[str, str]] = set()
 
     def choices(node: dict[str, Any]) -> Iterator[dict[str, Any]]:
@@ -34,34 +35,34 @@ def schema_fields() -> tuple[SchemaField, ...]:
             yield from choices(choice)
 
     def walk(node: dict[str, Any], path: tuple[str, ...], constants: Any) -> Iterator[SchemaField]:
-        found = list(choices(node))
-        mark = next((choice["x-secret"] for choice in found if "x-secret" in choice), "")
-        types = frozenset(str(choice["type"]) for choice in found if "type" in choice)
+        alternatives = list(choices(node))
+        mark = next((choice["x-secret"] for choice in alternatives if "x-secret" in choice), "")
+        types = frozenset(str(choice["type"]) for choice in alternatives if "type" in choice)
         yield SchemaField(path, constants, mark, types)
-        for choice in () if mark else found:
+        for choice in () if mark else alternatives:
             name = choice.get("$ref", "").rpartition("/")[2]
-            if name and (place := (name, "/".join(path[:2]))) not in seen:
-                seen.add(place)
-                yield from list(walk(whole["$defs"][name], path, constants))[1:]
+            if name and (visit := (name, "/".join(path[:2]))) not in seen:
+                seen.add(visit)
+                yield from list(walk(full_schema["$defs"][name], path, constants))[1:]
             properties = choice.get("properties", {})
-            own = tuple(
+            discriminators = tuple(
                 (len(path), key, properties[key]["const"])
                 for key in ("driver", "kind")
                 if "const" in properties.get(key, ())
             )
             for key, child in properties.items():
-                yield from walk(child, (*path, key), constants + own)
+                yield from walk(child, (*path, key), constants + discriminators)
             for child in choice.get("patternProperties", {}).values():
                 yield from walk(child, (*path, ANY_NAME), constants)
             for keyword, step in (("additionalProperties", ANY_NAME), ("items", ANY_INDEX)):
                 if isinstance(choice.get(keyword), dict):
                     yield from walk(choice[keyword], (*path, step), constants)
 
-    return tuple(walk(whole, (), ()))
+    return tuple(walk(full_schema, (), ()))
 
 
 def planted() -> tuple[dict[str, Any], dict[str, str]]:
-    """Return the content of gateway.yaml, and the secret files that it names. It is not a valid site."""
+    """Return the content of gateway.yaml and the secret files that it names. It is not a valid site."""
     tree: dict[str, Any] = {"version": 1, "gateway": {"name": "gw"}}
     files: dict[str, str] = {}
     for number, field in enumerate(field for field in schema_fields() if field.mark):
@@ -79,7 +80,7 @@ def planted() -> tuple[dict[str, Any], dict[str, str]]:
 
 
 def plant(tree: dict[str, Any], field: SchemaField, value: Any, *, name: str) -> None:
-    """Set the field in `tree`. `name` stands for the names that users choose."""
+    """Set the field in `tree`, using `name` for user-chosen names."""
     node: Any = tree
     for depth, step in enumerate(field.path):
         following = field.path[depth + 1 : depth + 2]

@@ -1,4 +1,4 @@
-"""Programs that may send commands over HTTP: their tokens, and which tags they may set."""
+"""Clients that may send commands over HTTP: their tokens, and the tags that they may write."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ http:
 
 
 def site(directory: Path, *callers: str, token: str = TOKEN, listen: str = "127.0.0.1:8080") -> Path:
-    lines = "".join(f"    {one}\n" for one in callers)
+    lines = "".join(f"    {caller}\n" for caller in callers)
     (directory / "gateway.yaml").write_text(SITE.replace("LISTEN", f'"{listen}"') + lines)
     for name, text in (("hmi", token), ("other", TOKEN)):
         (directory / f"{name}.token").write_text(text)
@@ -34,7 +34,7 @@ def site(directory: Path, *callers: str, token: str = TOKEN, listen: str = "127.
 
 
 @pytest.mark.parametrize("text", [TOKEN, f"{TOKEN}\n", f"\ufeff{TOKEN}\r\n", f"  {TOKEN}  "])
-def test_a_token_is_read_as_editors_save_it_and_not_kept(tmp_path: Path, text: str) -> None:
+def test_token_ignores_bom_and_whitespace_and_only_its_digest_is_kept(tmp_path: Path, text: str) -> None:
     report = check(site(tmp_path, "hmi: {token_file: hmi.token}", token=text), kinds())
     assert (report.errors, report.warnings) == ((), ())
     assert report.site is not None
@@ -50,7 +50,7 @@ def test_a_token_is_read_as_editors_save_it_and_not_kept(tmp_path: Path, text: s
         (
             "hmi: {token_file: hmi.token}",
             "with blanks in it, which no token has",
-            "10:23: found a token with other",
+            "10:23: found a token with invalid",
         ),
         ("hmi: {token_file: gone.token}", TOKEN, "10:23: found 'gone.token', which cannot be read"),
         (f"hmi: {{token: {TOKEN}}}", TOKEN, "10:11: found the secret 'token' in the YAML"),
@@ -64,7 +64,7 @@ def test_a_token_is_read_as_editors_save_it_and_not_kept(tmp_path: Path, text: s
         ("hmi: {token_file: hmi.token, where: {area: x}}", TOKEN, "10:48: found the attribute 'area'"),
     ],
 )
-def test_what_is_wrong_with_a_program_is_said_with_its_place(
+def test_invalid_caller_is_reported_with_its_position(
     tmp_path: Path, caller: str, token: str, found: str
 ) -> None:
     report = check(site(tmp_path, caller, token=token), kinds())
@@ -72,18 +72,18 @@ def test_what_is_wrong_with_a_program_is_said_with_its_place(
     assert not any(TOKEN in line for line in report.errors)
 
 
-def test_each_program_has_a_token_of_its_own(tmp_path: Path) -> None:
+def test_callers_must_not_share_a_token(tmp_path: Path) -> None:
     report = check(
         site(tmp_path, "hmi: {token_file: hmi.token}", "other: {token_file: other.token}"), kinds()
     )
-    assert ["the token of 'hmi' again" in line for line in report.errors] == [True]
+    assert ["the same token as 'hmi'" in line for line in report.errors] == [True]
 
 
-def test_tokens_that_can_be_read_on_the_way_are_an_open_door(tmp_path: Path) -> None:
+def test_tokens_over_unencrypted_http_are_a_security_finding(tmp_path: Path) -> None:
     def doors(listen: str) -> list[str]:
         report = check(site(tmp_path, "hmi: {token_file: hmi.token}", listen=listen), kinds())
         assert report.site is not None
-        return [one.found for one in open_doors(report.site)]
+        return [finding.found for finding in open_doors(report.site)]
 
     assert doors("127.0.0.1:8080") == []
-    assert any("tokens can be read on the way" in one for one in doors("0.0.0.0:8080"))
+    assert any("tokens can be intercepted" in text for text in doors("0.0.0.0:8080"))

@@ -1,4 +1,4 @@
-"""`credential:NAME`: where a secret is under systemd, and where it is without."""
+"""How `credential:NAME` is resolved, with and without systemd."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def password_of(directory: Path) -> str:
 
 
 @pytest.mark.parametrize("name", ["mqtt-password", "gateway_mqtt-password"])
-def test_under_systemd_it_is_what_systemd_loaded(
+def test_under_systemd_the_loaded_credential_is_used(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     loaded = tmp_path / "run"
@@ -50,7 +50,7 @@ def test_under_systemd_it_is_what_systemd_loaded(
     assert password_of(site(tmp_path / "etc")) == "from systemd"
 
 
-def test_without_systemd_it_is_the_file_that_the_unit_loads(
+def test_without_systemd_the_credentials_folder_is_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv(VARIABLE, raising=False)
@@ -62,18 +62,20 @@ def test_without_systemd_it_is_the_file_that_the_unit_loads(
     assert password_of(directory) == "from the folder"
 
 
-def test_a_missing_one_says_where_to_put_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_credential_error_says_where_to_save_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv(VARIABLE, str(tmp_path))
     directory = site(tmp_path / "etc")
     (line,) = check(directory, kinds()).errors
     assert "found 'credential:mqtt-password', which cannot be read" in line
     assert line.endswith(
         "expected a credential: set it in the console, or "
-        f"put it into {directory}/credentials/mqtt-password and restart the service"
+        f"save it as {directory}/credentials/mqtt-password and restart the service"
     )
 
 
-def test_one_that_was_loaded_by_its_own_name_wins(tmp_path: Path) -> None:
+def test_credential_loaded_by_its_own_name_takes_precedence(tmp_path: Path) -> None:
     environ = {VARIABLE: str(tmp_path)}
     (tmp_path / "gateway_pw").touch()
     assert credential_path("pw", Path("/etc/x"), environ) == tmp_path / "gateway_pw"
@@ -81,7 +83,7 @@ def test_one_that_was_loaded_by_its_own_name_wins(tmp_path: Path) -> None:
     assert credential_path("pw", Path("/etc/x"), environ) == tmp_path / "pw"
 
 
-def test_only_a_plain_name_is_one() -> None:
+def test_credential_name_must_be_a_plain_file_name() -> None:
     assert credential_name("credential:mqtt-password") == "mqtt-password"
     assert credential_name("secrets/password") is None
     assert [credential_name(f"credential:{text}") for text in ("", "../x", "a/b", ".x")] == [""] * 4

@@ -1,4 +1,4 @@
-"""What devices of a template say of their tags is there once, and each device has them as its own."""
+"""Devices share one copy of their template's tags, and each exposes them under its own name."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_each_device_has_the_tags_of_its_template_under_its_own_name(tmp_path: P
     assert shared(devices["a"]) is shared(devices["b"])
     for name in ("a", "b"):
         tags = devices[name].tags
-        assert [(tag, one.point.name) for tag, one in tags.items()] == [
+        assert [(tag, spec.point.name) for tag, spec in tags.items()] == [
             (tag, f"{name}/{tag}") for tag in ("speed", "power", "peak")
         ]
         assert tags["speed"].path == ("devices", name, "tags", "speed")
@@ -54,33 +54,33 @@ def test_each_device_has_the_tags_of_its_template_under_its_own_name(tmp_path: P
     assert devices["a"].tags == dict(devices["a"].tags)
 
 
-def test_what_a_device_says_itself_is_its_own(tmp_path: Path) -> None:
+def test_device_overrides_apply_only_to_that_device(tmp_path: Path) -> None:
     devices = site(tmp_path).devices
     units = {name: device.tags["speed"].point.unit for name, device in devices.items()}
     assert units == {"a": "rpm", "b": "rpm", "c": "1/min", "d": "rpm"}
     assert list(devices["c"].tags) == ["speed", "power", "own"]
-    assert {one.point.device for one in devices["c"].tags.values()} == {"c"}
-    assert [one.point.description for one in devices["d"].tags.values()] == ["Fourth"] * 3
+    assert {spec.point.device for spec in devices["c"].tags.values()} == {"c"}
+    assert [spec.point.description for spec in devices["d"].tags.values()] == ["Fourth"] * 3
 
 
-def test_a_fault_of_a_template_names_the_devices_that_use_it(tmp_path: Path) -> None:
-    with pytest.raises(ConfigErrors, match="used by a, b") as found:
+def test_template_error_names_the_devices_that_use_it(tmp_path: Path) -> None:
+    with pytest.raises(ConfigErrors, match="used by a, b") as raised:
         site(tmp_path, SITE.replace('"hr:1", type: uint16', '"hr:1", type: uint17'))
-    assert len(found.value.errors) == 1
+    assert len(raised.value.errors) == 1
 
 
-def test_points_of_a_template_are_as_if_they_were_written_for_the_device() -> None:
+def test_template_points_equal_points_written_for_the_device() -> None:
     bare = tuple([Point(device="", tag=tag, type=ValueType.INT) for tag in ("x", "y")])
-    points, own = (
+    points, explicit = (
         TemplatePoints("d", bare),
         tuple([Point(device="d", tag=tag, type=ValueType.INT) for tag in ("x", "y")]),
     )
     assert (points, hash(points), list(points), points[1], points[:1]) == (
-        own,
-        hash(own),
-        [*own],
-        own[1],
-        own[:1],
+        explicit,
+        hash(explicit),
+        [*explicit],
+        explicit[1],
+        explicit[:1],
     )
     assert points != TemplatePoints("e", bare)
     first = Layout(device="d", scan="", points=points)

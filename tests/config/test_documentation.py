@@ -1,4 +1,4 @@
-"""Every example in docs/configuration.md is run, and the manual's tables of keys are those of the models."""
+"""Every example in docs/configuration.md is checked, and the manual's key tables match the models."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.config.kinds import kinds
 
 DOCUMENT = ROOT / "docs" / "configuration.md"
 BLOCK = re.compile(r"^```(\w+)([^\n]*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
-AROUND = {  # what an example leaves out
+AROUND = {  # sections that an example may omit
     "version": "version: 1\ngateway: {name: gw1, site: north}\n",
     "links": "links: {plc1: {driver: modbus, host: 10.0.0.99}}\n",
     "uplinks": 'uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}\n',
@@ -22,7 +22,7 @@ AROUND = {  # what an example leaves out
 
 
 def blocks() -> list[tuple[str, str, str]]:
-    return [(found[1], found[2].strip(), found[3]) for found in BLOCK.finditer(DOCUMENT.read_text())]
+    return [(match[1], match[2].strip(), match[3]) for match in BLOCK.finditer(DOCUMENT.read_text())]
 
 
 def yaml_blocks() -> list[tuple[str, str]]:
@@ -30,14 +30,14 @@ def yaml_blocks() -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("number", range(len(yaml_blocks())))
-def test_every_example_is_sound(number: int, tmp_path: Path) -> None:
+def test_every_example_is_valid(number: int, tmp_path: Path) -> None:
     info, text = yaml_blocks()[number]
     sections = set(re.findall(r"^(\w+):", text, re.MULTILINE))
     assert sections
     is_whole = "version" in sections
-    around = "" if is_whole else "".join(one for key, one in AROUND.items() if key not in sections)
+    around = "" if is_whole else "".join(section for key, section in AROUND.items() if key not in sections)
     if "links" in sections:
-        around = around.replace(AROUND["devices"], "")  # its link is not there
+        around = around.replace(AROUND["devices"], "")  # the example does not define its link
     for name in info.removeprefix("files:").split():
         (tmp_path / name).write_text(f"{name:x<32}")
         (tmp_path / name).chmod(0o600)
@@ -48,16 +48,16 @@ def test_every_example_is_sound(number: int, tmp_path: Path) -> None:
     assert (report.errors, report.warnings) == ((), ())
 
 
-def test_the_wrong_example_says_what_the_text_says(tmp_path: Path) -> None:
-    ours = blocks()
-    wrong = next(n for n, (_, info, _) in enumerate(ours) if info == "wrong")
-    (tmp_path / "gateway.yaml").write_text(ours[wrong][2])
-    said = [line.replace(f"{tmp_path}/", "") for line in check(tmp_path, kinds()).errors]
-    assert said == ours[wrong + 1][2].splitlines()
+def test_invalid_example_gives_the_documented_errors(tmp_path: Path) -> None:
+    all_blocks = blocks()
+    index = next(n for n, (_, info, _) in enumerate(all_blocks) if info == "wrong")
+    (tmp_path / "gateway.yaml").write_text(all_blocks[index][2])
+    reported = [line.replace(f"{tmp_path}/", "") for line in check(tmp_path, kinds()).errors]
+    assert reported == all_blocks[index + 1][2].splitlines()
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
-def test_tables_are_those_of_the_models(document: Path) -> None:
+def test_key_tables_match_the_models(document: Path) -> None:
     text, models = document.read_text(), DOCUMENTS[document]
     assert sorted(TABLE.findall(text)) == sorted(model.__name__ for model in models)
     assert text == with_tables(text, models), "run `python -m tests.config.documentation`"

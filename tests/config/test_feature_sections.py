@@ -1,4 +1,4 @@
-"""Sections of features: those of other packages, and those whose feature is missing or fails."""
+"""Configuration sections of features, including third-party, missing and failing ones."""
 
 import json
 from contextlib import contextmanager
@@ -119,7 +119,7 @@ def test_errors_have_their_position_and_the_section_is_a_known_key(tmp_path):
     assert "greeting" in unknown
 
 
-def test_a_planner_can_refuse_a_site(tmp_path):
+def test_planner_can_reject_a_site(tmp_path):
     written(tmp_path, f"{HEAD}greeting:\n")
     with (
         greeting(tmp_path, parts="compile='config:REFUSING'"),
@@ -136,7 +136,7 @@ def test_included_files_extend_a_list(tmp_path):
 
 
 @pytest.mark.long
-def test_the_schema_has_the_section_beside_a_model_of_the_same_name(tmp_path):
+def test_schema_includes_the_section_despite_a_model_name_clash(tmp_path):
     before = schema(few_kinds())
     with greeting(tmp_path):
         after = schema(few_kinds())
@@ -148,9 +148,9 @@ def test_the_schema_has_the_section_beside_a_model_of_the_same_name(tmp_path):
 @pytest.mark.parametrize(
     ("declared", "reason"),
     [
-        ({"feature": "import nowhere"}, "does not load: ModuleNotFoundError"),
-        ({"section": "'nowhere:Model'"}, "feature greeting does not load: ModuleNotFoundError"),
-        ({"section": "'config:MISSING'"}, "feature greeting does not load: AttributeError"),
+        ({"feature": "import nowhere"}, "failed to load: ModuleNotFoundError"),
+        ({"section": "'nowhere:Model'"}, "feature greeting failed to load: ModuleNotFoundError"),
+        ({"section": "'config:MISSING'"}, "feature greeting failed to load: AttributeError"),
         ({"section": "'config:fail'"}, "as the model of 'greeting', expected a Model"),
         ({"section": "'config:HttpSection', read='config:fail'"}, "feature greeting fails: KeyError: 'lost'"),
         ({"parts": "compile='config:fail'"}, "has function as its planner, expected a Planner"),
@@ -158,7 +158,7 @@ def test_the_schema_has_the_section_beside_a_model_of_the_same_name(tmp_path):
         ({"parts": "compile='config:BAD_ERRORS'"}, "feature greeting fails: KeyError: 'lost'"),
     ],
 )
-def test_the_section_of_a_failing_feature_is_left_out(tmp_path, caplog, declared, reason):
+def test_section_of_a_failing_feature_is_skipped(tmp_path, caplog, declared, reason):
     text = f"{HEAD}greeting: {{phrase: sesame}}\n"
     written(tmp_path, text)
     with greeting(tmp_path, **declared):
@@ -199,7 +199,7 @@ def test_secrets_of_a_missing_feature_stay_hidden(without):
     assert secrets_in(text) == ["https://chat.example/T0/sesame", "open"]
 
 
-def test_commands_for_a_leader_do_not_run_while_the_cluster_is_left_out(tmp_path, without):
+def test_leader_only_commands_are_skipped_with_the_cluster_section(tmp_path, without):
     without("forecasts")
     rules = """\
 cluster: {name: hall, member: 1, members: {1: "127.0.0.1:7400"}}
@@ -212,10 +212,10 @@ commands:
     assert [rule.index for rule in site.commands] == [1]
     section, rule = site.left_out
     assert "feature cluster needs forecasts, but feature forecasts is not installed" in section
-    assert "this rule is left out" in rule
+    assert "this rule is skipped" in rule
 
 
-def test_an_uplink_that_makes_documents_waits_for_their_feature(tmp_path, without):
+def test_documents_uplink_compiles_without_its_feature(tmp_path, without):
     without("documents")
     written(tmp_path, f"{HEAD}uplinks: {{records: {{kind: documents}}}}\ndocuments: {{}}\n")
     assert list(compile_site(load(tmp_path, kinds())).uplinks) == ["records"]

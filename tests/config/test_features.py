@@ -1,4 +1,4 @@
-"""Finding features: their order, and the reason why one cannot be used."""
+"""Feature discovery: load order, and the reason why a feature cannot be used."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def test_a_feature_comes_after_those_that_it_requires(tmp_path):
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
-        ({"feature.py": "import no_such_library"}, "does not load: ModuleNotFoundError: No module named"),
+        ({"feature.py": "import no_such_library"}, "failed to load: ModuleNotFoundError: No module named"),
         ({"feature.py": "FEATURE = 3"}, "has int as its plugin, expected a Feature"),
         (declaring("contract=2"), "is for version 2 of the feature contract, expected 1"),
         (declaring("contract=1, requires=('other',)"), "needs other, but feature other is not installed"),
@@ -51,13 +51,13 @@ def test_a_feature_comes_after_those_that_it_requires(tmp_path):
         (declaring("contract=1, compile=print"), "has an invalid declaration"),
         (
             declaring("contract=1, services=(ServiceEntry(name='odd', section='od'),)"),
-            "for the section 'od', which is not among its sections",
+            "for the section 'od', which is not one of its sections",
         ),
         ({"feature.py": "import sys; sys.exit('needs libfoo')"}, "SystemExit: needs libfoo"),
         (declaring("contract=1, sections={'odd': Section('a:X', list_of='Odd.')}"), "'odd' without `read`"),
     ],
 )
-def test_an_unusable_feature_has_a_reason_and_the_others_stay(tmp_path, files, reason):
+def test_unusable_feature_has_a_reason_and_does_not_affect_others(tmp_path, files, reason):
     write_package(tmp_path, "odd", files)
     with on_path(tmp_path):
         assert len(features().usable) == len(SHIPPED_FEATURES)
@@ -73,14 +73,14 @@ def test_a_package_cannot_replace_a_shipped_feature(tmp_path):
             "gateway.features.alarms"
         ]
         assert list(features().unusable.values()) == [
-            "feature alarms of package other 1.0 has the name of another feature"
+            "feature alarms of package other 1.0 has the same name as another feature"
         ]
 
 
-def test_an_unknown_section_names_the_features_that_do_not_load(tmp_path):
+def test_unknown_section_error_names_the_features_that_failed_to_load(tmp_path):
     write_package(tmp_path / "packages", "acme", {"feature.py": "import no_such_library"})
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: gw}\nmeter: {}\n")
     with on_path(tmp_path / "packages"):
         (error,) = check(tmp_path / "gateway.yaml", kinds()).errors
     assert "unknown section 'meter'" in error
-    assert "feature acme of package outside_acme 1.0 does not load: ModuleNotFoundError" in error
+    assert "feature acme of package outside_acme 1.0 failed to load: ModuleNotFoundError" in error

@@ -1,4 +1,4 @@
-"""Tags that a driver found: what of them is known, what the configuration adds, and what is said of them."""
+"""Discovered tags: how they are stored, merged with the configuration and reported."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ publish: [{uplink: broker, match: p1/temp, topic: "{device}/{tag}"}]
 TEMP = {"at": "ns=1;s=t", "unit": "°C", "range": [0.0, 1e5]}
 
 
-def checked(folder: Path, found: bytes | None, site: str = SITE) -> Report:
+def checked(folder: Path, discovered: bytes | None, site: str = SITE) -> Report:
     (folder / "gateway.yaml").write_text(site)
-    if found is not None:
+    if discovered is not None:
         file_of(folder, "p1").parent.mkdir(exist_ok=True)
-        file_of(folder, "p1").write_bytes(found)
+        file_of(folder, "p1").write_bytes(discovered)
     return check(folder, kinds(state=folder))
 
 
@@ -43,13 +43,15 @@ def said(folder: Path, report: Report) -> list[str]:
     return [line.removeprefix(f"{folder}/").partition(", expected")[0] for line in report.warnings]
 
 
-def test_before_the_first_answer_what_needs_the_tags_waits(tmp_path: Path) -> None:
+def test_references_to_undiscovered_tags_are_only_warnings(tmp_path: Path) -> None:
     report = checked(tmp_path, None)
     assert said(tmp_path, report) == [
-        "gateway.yaml:9:3: found device p1, whose tags are not known yet",
-        "gateway.yaml:10:17: found sums/twice, which is calculated from tags that are not found yet",
-        "gateway.yaml:10:45: found sums/all, which is calculated from tags that are not found yet",
-        "gateway.yaml:10:71: found sums/four, which is calculated from tags that are not found yet",
+        "gateway.yaml:9:3: found device p1, whose tags have not been discovered yet",
+        "gateway.yaml:10:17: found sums/twice, which is calculated from tags that have not been "
+        "discovered yet",
+        "gateway.yaml:10:45: found sums/all, which is calculated from tags that have not been discovered yet",
+        "gateway.yaml:10:71: found sums/four, which is calculated from tags that have not been "
+        "discovered yet",
         "gateway.yaml:11:31: found '*/temp', which no tag matches",
         "gateway.yaml:12:28: found 'p1/temp', which no tag matches",
     ]
@@ -58,10 +60,10 @@ def test_before_the_first_answer_what_needs_the_tags_waits(tmp_path: Path) -> No
     assert [*report.site.devices["p1"].tags] == ["mode"]
 
 
-def test_the_configuration_adds_to_what_was_found(tmp_path: Path) -> None:
-    found = Found({"temp": TEMP, "useless": {"at": "ns=1;s=u"}}, {"old": {"at": "ns=1;s=o"}})
-    report = checked(tmp_path, found.text("p1"))
-    assert said(tmp_path, report) == ["found/p1.yaml:8:3: found old of p1, no longer at the device"]
+def test_configuration_is_merged_into_discovered_tags(tmp_path: Path) -> None:
+    discovered = Found({"temp": TEMP, "useless": {"at": "ns=1;s=u"}}, {"old": {"at": "ns=1;s=o"}})
+    report = checked(tmp_path, discovered.text("p1"))
+    assert said(tmp_path, report) == ["found/p1.yaml:8:3: found old of p1, no longer present on the device"]
     assert report.site is not None
     compile_site(report.site)
     device = report.site.devices["p1"]
@@ -74,23 +76,25 @@ def test_the_configuration_adds_to_what_was_found(tmp_path: Path) -> None:
     temp = device.tags["temp"].point
     assert (temp.unit, temp.low, temp.high, temp.writable) == ("K", 0, 100_000, True)
     assert [*report.site.devices["sums"].tags] == ["twice", "all", "four"]
-    assert [one.point.name for rule in report.site.expose for one in rule.points] == ["p1/temp"]
+    assert [exposed.point.name for rule in report.site.expose for exposed in rule.points] == ["p1/temp"]
 
 
 @pytest.mark.parametrize(
     ("found", "warning"),
     [
         (b"tags: {temp: {at: ns=1;s=t, range: [2, 1]}}", "found/p1.yaml:1:36: found [2, 1]"),
-        (b"tags: [", "found/p1.yaml:2:1: found broken YAML"),
+        (b"tags: [", "found/p1.yaml:2:1: found invalid YAML"),
         (b"\xff", "found/p1.yaml:1:1: found the byte 0xff"),
         (b"tags: {other: {at: ns=1;s=t}}", "gateway.yaml:9:40: found tag temp, which p1 does not have"),
     ],
 )
-def test_what_is_wrong_in_the_file_stops_no_gateway(tmp_path: Path, found: bytes, warning: str) -> None:
+def test_errors_in_the_discovered_tags_file_are_only_warnings(
+    tmp_path: Path, found: bytes, warning: str
+) -> None:
     assert any(line.startswith(warning) for line in said(tmp_path, checked(tmp_path, found)))
 
 
-def test_another_file_is_another_version_of_the_configuration(tmp_path: Path) -> None:
+def test_changed_discovered_tags_change_the_configuration_version(tmp_path: Path) -> None:
     first = checked(tmp_path, Found({"temp": TEMP}).text("p1")).site
     assert first is not None
     assert first.sources.say_the_same()
@@ -101,7 +105,7 @@ def test_another_file_is_another_version_of_the_configuration(tmp_path: Path) ->
     assert "b" in second.devices["p1"].tags
 
 
-def test_tags_keep_their_names_and_those_that_are_gone_are_kept() -> None:
+def test_tags_keep_their_names_and_vanished_tags_are_retained() -> None:
     first = Found().now([("a", {"at": "i=1"}), ("a", {"at": "i=2"}), ("b", {"at": "i=3"})])
     assert first.tags == {"a": {"at": "i=1"}, "a-2": {"at": "i=2"}, "b": {"at": "i=3"}}
     second = first.now([("c", {"at": "i=4"}), ("a", {"at": "i=2", "unit": "K"})])
@@ -113,6 +117,6 @@ def test_tags_keep_their_names_and_those_that_are_gone_are_kept() -> None:
     assert read_found(third.text("p1")) == third
 
 
-def test_a_file_that_people_changed_is_read_as_far_as_it_makes_sense() -> None:
-    found = read_found(b"tags: {a: {at: i=1}, b: {at: [i=2]}, c: {unit: bar}, d: 5}\ngone: x\n")
-    assert found.now([("b", {"at": "i=2"})]) == Found({"b": {"at": "i=2"}}, {"a": {"at": "i=1"}})
+def test_valid_parts_of_a_manually_edited_file_are_read() -> None:
+    discovered = read_found(b"tags: {a: {at: i=1}, b: {at: [i=2]}, c: {unit: bar}, d: 5}\ngone: x\n")
+    assert discovered.now([("b", {"at": "i=2"})]) == Found({"b": {"at": "i=2"}}, {"a": {"at": "i=1"}})

@@ -1,4 +1,4 @@
-"""A reload reads and checks what is new, and comes to what a start would come to."""
+"""A reload parses and checks only what changed, and gives the same result as a fresh start."""
 
 from __future__ import annotations
 
@@ -89,30 +89,30 @@ def write(directory: Path, texts: dict[str, str]) -> None:
 
 
 def outcome(directory: Path, before: Site | None) -> tuple[Site | None, object]:
-    """The site, and all that tells it from another; or its faults."""
+    """Load the site and return it with a comparable summary, or None with the errors."""
     try:
         site = load(directory, kinds(), before=before)
         compile_site(site)
     except ConfigErrors as error:
         return None, error.errors
-    told = (site.version, site.devices, site.links, site.scans, site.publish, site.expose)
-    return site.without_text(), told
+    summary = (site.version, site.devices, site.links, site.scans, site.publish, site.expose)
+    return site.without_text(), summary
 
 
 @seeds(2, of=8)
-def test_whatever_changes_a_reload_says_what_a_start_says(tmp_path: Path, seed: int) -> None:
+def test_reload_matches_a_fresh_load_after_any_edit(tmp_path: Path, seed: int) -> None:
     write(tmp_path, SITE)
-    running, told = outcome(tmp_path, None)
-    assert running is not None, told
+    running, summary = outcome(tmp_path, None)
+    assert running is not None, summary
     draw, seen = random.Random(seed), set()
     for _ in range(12):
         texts = dict(SITE)
         for name, old, new in draw.sample(EDITS, draw.choice([0, 1, 1, 2, 3])):
             texts[name] = texts[name].replace(old, new, 1)
         write(tmp_path, texts)
-        site, again = outcome(tmp_path, running)
-        _, anew = outcome(tmp_path, None)
-        assert again == anew
+        site, reloaded = outcome(tmp_path, running)
+        _, fresh = outcome(tmp_path, None)
+        assert reloaded == fresh
         seen.add(site is None)
         running = site or running
     assert seen == {True, False}, "only right or only wrong configurations were tried"
@@ -127,5 +127,5 @@ def test_only_files_that_changed_are_parsed(tmp_path: Path, monkeypatch: pytest.
     write(tmp_path, SITE | {"devices/pump.yaml": SITE["devices/pump.yaml"].replace("unit: m}", "unit: cm}")})
     site, _ = outcome(tmp_path, running)
     assert site is not None
-    assert parsed == ["gateway.yaml", "more.yaml", "pump.yaml"]  # meters.yaml has devices alone
+    assert parsed == ["gateway.yaml", "more.yaml", "pump.yaml"]  # meters.yaml has only devices
     assert site.devices["pump"].tags["level"].point.unit == "cm"

@@ -1,4 +1,4 @@
-"""What a loaded site holds: merging, references, digests, files, and where problems are pointed out."""
+"""Loading a site: merging, references, digests, files, and the positions of errors."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def tag_of(site: Site, device: str, tag: str) -> ModbusTag:
     return model
 
 
-def test_the_demo_is_sound() -> None:
+def test_demo_configuration_is_valid() -> None:
     report = check(DEMO, kinds())
     assert (report.errors, report.warnings) == ((), ())
     site = report.site
@@ -56,7 +56,7 @@ def test_the_demo_is_sound() -> None:
     assert site.devices["boiler"].tags["low_water"].point.priority is Priority.ALARM
 
 
-def test_a_directory_and_its_file_are_the_same() -> None:
+def test_loading_a_directory_equals_loading_its_main_file() -> None:
     assert load(DEMO, kinds()).version == load(DEMO / "gateway.yaml", kinds()).version
 
 
@@ -76,8 +76,8 @@ def test_a_tag_is_merged_leaf_by_leaf(tmp_path: Path) -> None:
     assert mode.labels == {0: "off", 1: "auto", 2: "manual"}
     assert mode.write is not None
     assert (mode.write.min, mode.write.max) == (0, 2)
-    own = tag_of(site, "a", "own")
-    assert (own.scan, own.order, own.deadband.absolute) == ("fast", "CDAB", 1)
+    own_tag = tag_of(site, "a", "own")
+    assert (own_tag.scan, own_tag.order, own_tag.deadband.absolute) == ("fast", "CDAB", 1)
     assert tag_of(site, "b", "speed").scan == "slow"
     assert tag_of(site, "b", "hours").scan == "daily"
     device = site.devices["a"].model
@@ -86,14 +86,14 @@ def test_a_tag_is_merged_leaf_by_leaf(tmp_path: Path) -> None:
     assert site.devices["a"].attributes == {"link": "plc1", "template": "acme-pump", "unit": "1"}
 
 
-def test_a_device_default_does_not_override_what_a_template_says_of_one_tag(tmp_path: Path) -> None:
+def test_device_default_does_not_override_a_template_tag_setting(tmp_path: Path) -> None:
     device = "devices: {a: {link: plc1, unit: 1, use: acme-pump, defaults: {scan: fast}}}\n"
     site = loaded(tmp_path, HEAD + LINK + TEMPLATE + device)
     assert tag_of(site, "a", "hours").scan == "daily"
     assert tag_of(site, "a", "speed").scan == "fast"
 
 
-def test_null_removes_what_the_template_says(tmp_path: Path) -> None:
+def test_null_removes_a_template_setting(tmp_path: Path) -> None:
     device = "devices: {a: {link: plc1, unit: 1, use: acme-pump, tags: {mode: {write: null, scan: ~}}}}\n"
     site = loaded(tmp_path, HEAD + LINK + TEMPLATE + device)
     assert not site.devices["a"].tags["mode"].point.writable
@@ -108,7 +108,7 @@ def test_equal_devices_share_their_models(tmp_path: Path) -> None:
     assert len({id(device.tags["speed"].model) for device in site.devices.values()}) == 1
 
 
-def test_a_device_alone_on_its_wire_brings_its_link(tmp_path: Path) -> None:
+def test_device_with_a_host_gets_an_implicit_link(tmp_path: Path) -> None:
     site = loaded(tmp_path, HEAD + 'devices: {p: {host: "[FE80::1]", unit: 1, tags: {x: {at: "co:0"}}}}\n')
     assert site.devices["p"].link == "p"
     assert site.links["p"].model.wire() == "tcp [fe80::1]:502"
@@ -124,7 +124,7 @@ def test_scan_classes(tmp_path: Path) -> None:
     assert [name for name, scan in site.scans.items() if scan.spread] == ["slow"]
 
 
-def test_the_version_is_that_of_the_content(tmp_path: Path) -> None:
+def test_version_depends_only_on_the_content(tmp_path: Path) -> None:
     device = "devices: {a: {link: plc1, unit: 1, use: acme-pump}}\n"
     first = loaded(tmp_path / "1", HEAD + LINK + TEMPLATE + device)
     written(tmp_path / "2", LINK, "more/links.yaml")
@@ -151,23 +151,23 @@ def test_the_version_is_that_of_the_content(tmp_path: Path) -> None:
 
 def test_equal_text_gives_equal_specs(tmp_path: Path) -> None:
     text = HEAD + LINK + TEMPLATE + "devices: {a: {link: plc1, unit: 1, use: acme-pump}}\n"
-    one, two = loaded(tmp_path / "1", text), loaded(tmp_path / "1", text)
-    assert one.links == two.links
-    assert one.devices == two.devices
-    assert one.publish == two.publish
-    assert one.devices["a"] != loaded(tmp_path / "2", text.replace("unit: 1", "unit: 2")).devices["a"]
+    first, two = loaded(tmp_path / "1", text), loaded(tmp_path / "1", text)
+    assert first.links == two.links
+    assert first.devices == two.devices
+    assert first.publish == two.publish
+    assert first.devices["a"] != loaded(tmp_path / "2", text.replace("unit: 1", "unit: 2")).devices["a"]
 
 
-def test_an_included_name_defined_twice_is_told_with_both_places(tmp_path: Path) -> None:
+def test_duplicate_in_an_included_file_is_reported_with_both_positions(tmp_path: Path) -> None:
     written(tmp_path, HEAD + LINK + "include: [a.yaml]\n")
     written(tmp_path, LINK + "gateway: {name: x}\n", "a.yaml")
     assert errors(tmp_path, check(tmp_path, kinds())) == [
-        "a.yaml:1:9: found links.plc1 again, expected it once (first: gateway.yaml:3:9)",
-        "a.yaml:2:1: found gateway again, expected it once (first: gateway.yaml:2:1)",
+        "a.yaml:1:9: found duplicate links.plc1, expected only one (first: gateway.yaml:3:9)",
+        "a.yaml:2:1: found duplicate gateway, expected only one (first: gateway.yaml:2:1)",
     ]
 
 
-def test_includes_are_relative_and_may_form_a_circle(tmp_path: Path) -> None:
+def test_includes_are_relative_and_may_form_a_cycle(tmp_path: Path) -> None:
     written(tmp_path, HEAD + "include: [sub/a.yaml]\n")
     written(tmp_path, LINK + "include: [b.yaml, ../gateway.yaml]\n", "sub/a.yaml")
     written(
@@ -216,10 +216,10 @@ def test_paths_of_files_are_relative_to_the_file_that_names_them(tmp_path: Path)
     report = check(tmp_path, kinds())
     assert not report.errors
     assert len(report.warnings) == 1
-    assert "readable by everybody" in report.warnings[0]
+    assert "world-readable secret" in report.warnings[0]
 
 
-def test_warnings_do_not_hinder(tmp_path: Path) -> None:
+def test_warnings_do_not_prevent_loading(tmp_path: Path) -> None:
     text = (
         HEAD
         + LINK
@@ -229,13 +229,13 @@ def test_warnings_do_not_hinder(tmp_path: Path) -> None:
     written(tmp_path, text)
     report = check(tmp_path, kinds())
     assert report.site is not None
-    said = "\n".join(report.warnings)
-    assert "device a without tags" in said
-    assert "unit 1 on link plc1 again in device b" in said
-    assert "template acme-pump, which no device uses" in said
+    warnings = "\n".join(report.warnings)
+    assert "device a without tags" in warnings
+    assert "duplicate unit 1 on link plc1 in device b" in warnings
+    assert "template acme-pump, which no device uses" in warnings
 
 
-def test_problems_of_rooms_are_pointed_out_once_where_the_user_must_edit(tmp_path: Path) -> None:
+def test_problems_from_other_packages_are_reported_once_at_their_source(tmp_path: Path) -> None:
     devices = "devices:\n" + "".join(
         f"  d{n}: {{link: plc1, unit: {n}, use: acme-pump}}\n" for n in range(1, 6)
     )
@@ -244,8 +244,8 @@ def test_problems_of_rooms_are_pointed_out_once_where_the_user_must_edit(tmp_pat
     problems.append(Problem(("devices", "d2", "unit"), "c", "d"))
     problems.append(Problem(("links", "plc1", "timeout"), "e", "f"))
     problems.append(Problem(("devices", "d1", "tags", "hours", "nothing"), "g", "h"))
-    said = [line.replace(f"{tmp_path}/", "") for line in site.located(problems)]
-    assert said == [
+    reported = [line.replace(f"{tmp_path}/", "") for line in site.located(problems)]
+    assert reported == [
         "gateway.yaml:3:9: found e, expected f",
         "gateway.yaml:10:19: found a, expected b (template acme-pump, used by d1, d2, d3 and 2 more)",
         "gateway.yaml:11:7: found g, expected h (template acme-pump, used by d1)",
@@ -274,7 +274,7 @@ def test_ten_thousand_tags_load(tmp_path: Path) -> None:
     assert sum(len(device.tags) for device in site.devices.values()) == 10_000
 
 
-def test_attributes_are_inherited_and_the_nearest_counts(tmp_path: Path) -> None:
+def test_attributes_are_inherited_and_the_nearest_wins(tmp_path: Path) -> None:
     site = loaded(
         tmp_path,
         "version: 1\ngateway: {name: gw1, attributes: {owner: water, hall: none, group: all}}\n"

@@ -1,7 +1,7 @@
 """Every YAML block of every page is checked: here by `gateway check`, or by the test named in `ELSEWHERE`.
 
-A new block needs no entry if it is a whole configuration. For a fragment, `AROUND` has the lines that its
-page leaves out, and `WITHIN` the keys above it.
+A new block needs no entry if it is a complete configuration. For a fragment, `AROUND` has the lines that its
+page omits, and `WITHIN` has its parent keys.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ PAGES = [
     *(page for name in FOLDERS for page in (ROOT / name).rglob("*.md") if "node_modules" not in page.parts),
 ]
 BLOCK = re.compile(r"^ *```ya?ml\b(.*?\n.*?)^ *```$", re.DOTALL | re.MULTILINE)
-PLAIN = "\n"  # a block without a word behind `yaml`
-ELSEWHERE = [  # page, how the blocks begin, and the test that takes all such blocks
+PLAIN = "\n"  # a block without an info string after `yaml`
+ELSEWHERE = [  # (page, start of the blocks, test that checks all such blocks)
     ("README.md", PLAIN, "tests/test_readme.py"),
     ("docs/alarms.md", PLAIN, "tests/features/alarms/test_alarm_docs.py"),
     ("docs/bridges.md", PLAIN, "tests/pipeline/plan/test_docs_bridges.py"),
@@ -58,7 +58,7 @@ PUMP = (
     '{flow: {at: "ir:0"}, speed: {at: "hr:0", write: {}}, mode: {at: "hr:1"}, temp: {at: "hr:2"}}}}'
 )
 MACHINE = "links: {machine: {driver: can, channel: can0, database: [machine.dbc]}}"
-AROUND = {  # by page: lines that its examples leave out
+AROUND = {  # by page: lines that its examples omit
     "docs/commands.md": [UPLINKS, PUMP],
     "docs/forecasts.md": [UPLINKS],
     "docs/patients.md": [PUMP, "links: {bus: {driver: modbus, host: 10.0.0.12}}"],
@@ -78,7 +78,7 @@ PLCS = "".join(
     for n in (1, 2, 3)
 )
 ENGINE = "devices:\n  engine:\n    link: truck\n    source: 0\n    tags:\n"
-WITHIN = {  # by page and first key: what stands above such a fragment, and how deep it is indented there
+WITHIN = {  # by page and first key: the fragment's parent keys and indentation
     ("docs/commands.md", "topic"): ("commands:\n  - uplink: cloud\n", 4),
     ("docs/publishing.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
     ("docs/publishing.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
@@ -89,7 +89,7 @@ WITHIN = {  # by page and first key: what stands above such a fragment, and how 
     ("drivers/dicom/README.md", "ct"): ("documents:\n  sources:\n", 4),
     ("drivers/dicom/README.md", "research"): ("documents:\n  destinations:\n", 4),
 }
-SITES = [  # what the single rules of docs/sites.md leave out
+SITES = [  # lines that the rule examples in docs/sites.md omit
     "  ca: sites.pem",
     "  cert: north.pem",
     "  key_file: north.key",
@@ -105,7 +105,7 @@ FILE = re.compile(r"[\w-]+\.(?:pem|key|tgz)\b")
 
 
 def examples(page: Path) -> list[str]:
-    """Those that no other test takes."""
+    """Return the YAML blocks of a page that no other test checks."""
     name = page.relative_to(ROOT).as_posix()
     return [
         block.partition("\n")[2]
@@ -115,13 +115,13 @@ def examples(page: Path) -> list[str]:
 
 
 def completed(text: str, lines: list[str]) -> str:
-    """The text, followed by those lines whose key it lacks."""
+    """Return the text followed by those of `lines` whose key it lacks."""
     missing = [line for line in lines if f"\n{line.partition(':')[0]}:" not in f"\n{text}"]
     return text + "".join(f"{line}\n" for line in missing)
 
 
 def whole(page: str, text: str) -> str:
-    """A configuration with this example in it."""
+    """Return a complete configuration that contains this example."""
     if within := WITHIN.get((page, text.partition(":")[0].strip())):
         above, depth = within
         text = above + textwrap.indent(textwrap.dedent(text), " " * depth)
@@ -155,7 +155,7 @@ def test_the_example_is_accepted(
 
 
 @pytest.mark.parametrize(("page", "begins", "test"), ELSEWHERE)
-def test_blocks_that_are_left_to_another_test_have_one(
+def test_blocks_delegated_to_another_test_are_covered_by_it(
     page: str, begins: str | tuple[str, ...], test: str
 ) -> None:
     assert any(block.startswith(begins) for block in BLOCK.findall((ROOT / page).read_text()))

@@ -1,4 +1,4 @@
-"""Device maps: where they are found, which one wins, what is said where something is wrong."""
+"""Device maps: lookup, precedence and error messages."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ devices:
 
 
 def made(directory: Path, *, own: str = "", installed: str = MAP, site: str = SITE) -> Kinds:
-    """A site in `directory`/site, its own map and the one that came with the gateway; the table for it."""
+    """Write a site with its own map and an installed map, and return the `Kinds` that finds the latter."""
     (directory / "site" / "maps").mkdir(parents=True)
     (directory / "installed" / "modbus").mkdir(parents=True)
     (directory / "site" / "gateway.yaml").write_text(site)
@@ -45,7 +45,7 @@ def made(directory: Path, *, own: str = "", installed: str = MAP, site: str = SI
     return msgspec.structs.replace(kinds(), maps=(directory / "installed",))
 
 
-def test_a_map_is_a_template_that_nobody_copied(tmp_path: Path) -> None:
+def test_map_is_used_like_a_template(tmp_path: Path) -> None:
     table = made(tmp_path)
     report = check(tmp_path / "site", table)
     assert (report.errors, report.warnings) == ((), ())
@@ -59,7 +59,7 @@ def test_a_map_is_a_template_that_nobody_copied(tmp_path: Path) -> None:
     assert second.tags["power-l1"].point.deadband == 5
 
 
-def test_the_sites_own_map_comes_first(tmp_path: Path) -> None:
+def test_sites_own_map_takes_precedence(tmp_path: Path) -> None:
     table = made(tmp_path, own=MAP.replace("unit: W", "unit: MW"))
     site = load(tmp_path / "site", table)
     assert site.devices["m1"].tags["power-l1"].point.unit == "MW"
@@ -69,12 +69,12 @@ def test_the_sites_own_map_comes_first(tmp_path: Path) -> None:
     )
 
 
-def test_a_map_that_came_with_the_gateway_is_not_part_of_a_backup(tmp_path: Path) -> None:
+def test_installed_map_is_not_part_of_a_backup(tmp_path: Path) -> None:
     table = made(tmp_path)
     assert read_inventory(tmp_path / "site", table).files == (tmp_path / "site" / "gateway.yaml",)
 
 
-def test_a_template_of_the_site_wins_and_the_warning_says_what_it_hides(tmp_path: Path) -> None:
+def test_site_template_shadows_a_map_with_a_warning(tmp_path: Path) -> None:
     tags = '{limit: {at: "hr:1", type: uint16}, power-l1: {at: "hr:2", type: int16}}'
     template = f"templates: {{acme-m1: {{tags: {tags}}}}}"
     table = made(tmp_path, site=f"{SITE}{template}\n")
@@ -82,14 +82,15 @@ def test_a_template_of_the_site_wins_and_the_warning_says_what_it_hides(tmp_path
     assert report.errors == ()
     (warning,) = report.warnings
     assert warning == (
-        f"{tmp_path}/site/gateway.yaml:7:13: found template acme-m1, which hides the map "
-        f"{tmp_path}/installed/modbus/acme-m1.yaml, expected another name, or the map itself"
+        f"{tmp_path}/site/gateway.yaml:7:13: found template acme-m1, which shadows the map "
+        f"{tmp_path}/installed/modbus/acme-m1.yaml, expected another name, or no template so that the "
+        "map is used"
     )
     assert report.site is not None
     assert list(report.site.devices["m1"].tags) == ["limit", "power-l1"]
 
 
-def test_the_version_of_a_configuration_is_also_that_of_its_maps(tmp_path: Path) -> None:
+def test_configuration_version_includes_its_maps(tmp_path: Path) -> None:
     table = made(tmp_path)
     file = tmp_path / "installed" / "modbus" / "acme-m1.yaml"
     versions = []
@@ -102,13 +103,13 @@ def test_the_version_of_a_configuration_is_also_that_of_its_maps(tmp_path: Path)
         file.write_text(text)
         versions.append(load(tmp_path / "site", table).version)
     assert versions[0] == versions[1], "the same, written in another way"
-    assert versions[0] == versions[2], "where it is from changes nothing that runs"
+    assert versions[0] == versions[2], "the map's sources do not affect the version"
     assert versions[0] != versions[3]
     (tmp_path / "installed" / "modbus" / "other.yaml").write_text("broken: [")
     assert load(tmp_path / "site", table).version == versions[3], "what is not used is not even read"
 
 
-def test_a_map_that_cannot_be_read_is_reported_at_its_place(tmp_path: Path) -> None:
+def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:
     table = made(tmp_path, installed=MAP.replace("  tags:", "\ttags:"))
     (error,) = check(tmp_path / "site", table).errors
     assert error.startswith(f"{tmp_path}/installed/modbus/acme-m1.yaml:5:1: found a tab in the indentation")
@@ -137,7 +138,7 @@ def test_a_map_that_cannot_be_read_is_reported_at_its_place(tmp_path: Path) -> N
         ("{}", "expected a list of cases"),
     ],
 )
-def test_what_is_wrong_in_a_case(wrong: str, said: str, tmp_path: Path) -> None:
+def test_invalid_map_case_is_reported(wrong: str, said: str, tmp_path: Path) -> None:
     file = tmp_path / "m.yaml"
     file.write_text(f"{MAP}cases:\n  {wrong}\n")
     with pytest.raises(ConfigError, match=r"m\.yaml:9:") as error:
@@ -145,7 +146,7 @@ def test_what_is_wrong_in_a_case(wrong: str, said: str, tmp_path: Path) -> None:
     assert said in str(error.value)
 
 
-def test_names_near_to_what_was_meant(tmp_path: Path) -> None:
+def test_similar_map_names_are_suggested(tmp_path: Path) -> None:
     for name in ("eastron-sdm630", "eastron-sdm120", "keba-p30"):
         (tmp_path / f"{name}.yaml").touch()
     maps = Maps((tmp_path,))
@@ -154,7 +155,7 @@ def test_names_near_to_what_was_meant(tmp_path: Path) -> None:
     assert (maps.near("wago"), maps.near(7)) == ("", "")
 
 
-def test_what_counts_as_the_expected_value() -> None:
+def test_comparison_with_the_expected_value() -> None:
     assert is_equal(230.2, 230.2)
     assert is_equal(230.1999969482422, 230.2), "a single is as precise as that"
     assert is_equal(2.0, 2)

@@ -1,4 +1,4 @@
-"""Names: what may be one, as a key and as a value."""
+"""Which strings are valid names, as keys and as values."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.declared_limits import reaches
 
 
 def is_taken(value: object) -> bool:
-    """Whether a field that holds a name takes it."""
+    """Return whether a `Name` field accepts the value."""
     try:
         TypeAdapter(Name).validate_python(value)
     except ValidationError:
@@ -28,6 +28,6 @@ def is_taken(value: object) -> bool:
         ("a/b", False), ("a+", False), ("a\n", False), ("{a}", False),
     ],
 )  # fmt: skip
-def test_a_name_is_one_as_a_key_and_as_a_value(value: str, is_one: bool) -> None:
+def test_name_rules_are_the_same_for_keys_and_values(value: str, is_one: bool) -> None:
     assert is_name(value) is is_one
     assert is_taken(value) is is_one

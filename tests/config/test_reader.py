@@ -1,4 +1,4 @@
-"""Scalars, places, and that no text at all brings the reader down."""
+"""The YAML reader: scalars, positions, and robustness against arbitrary input."""
 
 from __future__ import annotations
 
@@ -28,31 +28,31 @@ from tests.declared_limits import reaches
         ("0", 0), ("-19", -19), ("+12", 12), ("0o14", 12), ("0x3A", 58),
         ("0.", 0.0), ("-0.0", -0.0), (".5", 0.5), ("+12e03", 12000.0), ("-2E+05", -200000.0),
         (".inf", math.inf), ("-.Inf", -math.inf), ("+.INF", math.inf),
-        # text, whatever YAML 1.1 made of it
+        # strings, although YAML 1.1 resolved some of them differently
         ("no", "no"), ("yes", "yes"), ("on", "on"), ("off", "off"), ("y", "y"), ("1:20", "1:20"),
         ("2001-12-14", "2001-12-14"), ("1_000", "1_000"), ("0b1", "0b1"), ("tRue", "tRue"),
         ("10.0.0.1", "10.0.0.1"),
         ("-", "-"), (".", "."), ("hr:109", "hr:109"), ("200ms", "200ms"), ("0x", "0x"),
     ],
 )  # fmt: skip
-def test_plain_scalars_are_those_of_yaml_1_2(text: str, value: object) -> None:
+def test_plain_scalars_follow_yaml_1_2(text: str, value: object) -> None:
     assert resolve(text) == value
     assert type(resolve(text)) is type(value)
 
 
-def test_not_a_number_is_a_number() -> None:
-    found = resolve(".nan")
-    assert isinstance(found, float)
-    assert math.isnan(found)
+def test_nan_is_a_float() -> None:
+    value = resolve(".nan")
+    assert isinstance(value, float)
+    assert math.isnan(value)
 
 
 @pytest.mark.parametrize("text", ["007", "00", "-01", "00.5", "010e2", "+08"])
-def test_leading_zeros_are_refused(text: str) -> None:
+def test_leading_zeros_are_rejected(text: str) -> None:
     with pytest.raises(BadScalar, match="leading zero"):
         resolve(text)
 
 
-def test_an_endless_number_is_refused() -> None:
+def test_overlong_number_is_rejected() -> None:
     for text in ("9" * 5000, "0x" + "f" * 5000, "1." + "0" * 5000):
         with pytest.raises(BadScalar, match="characters"):
             resolve(text)
@@ -63,26 +63,26 @@ def test_an_endless_number_is_refused() -> None:
     [
         ("a: 1\nt: {device}/{tag}", '2:4: found {device}/{tag} without quotes, expected "{device}/{tag}"'),
         ("- {t: {device}/x, u: 1}", '1:7: found {device}/x without quotes, expected "{device}/x"'),
-        ("unit: %", "1:7: found a text that begins with %, expected quotes around it"),
-        ("a: {m: */power}", "1:8: found a text that begins with *, expected quotes around it"),
+        ("unit: %", "1:7: found a string that starts with %, expected quotes around it"),
+        ("a: {m: */power}", "1:8: found a string that starts with *, expected quotes around it"),
         ("a: 1\nlinks\nb: 2", "2:1: found 'links' alone, expected KEY: VALUE"),
-        ("a:\n  b: 1\n c: 2", "3:2: found a line that begins in column 2"),
-        ("a: {b: 1, c: {d: 2}\ne: 1", "1:4: found { that is not closed in line 2, expected a comma or }"),
-        ("a: [1,\n2", "1:4: found [ that is not closed in line 3, expected a comma or ]"),
-        ("a: 'x\nb: 1", "1:4: found a text in quotes that does not end, expected ' behind it"),
-        ("a: {b: 1 c: 2}", "1:11: found broken YAML (did not find expected ',' or '}')"),
+        ("a:\n  b: 1\n c: 2", "3:2: found a line that starts in column 2"),
+        ("a: {b: 1, c: {d: 2}\ne: 1", "1:4: found { that is still unclosed at line 2, expected a comma or }"),
+        ("a: [1,\n2", "1:4: found [ that is still unclosed at line 3, expected a comma or ]"),
+        ("a: 'x\nb: 1", "1:4: found an unterminated quoted string, expected a closing '"),
+        ("a: {b: 1 c: 2}", "1:11: found invalid YAML (did not find expected ',' or '}')"),
     ],
 )
-def test_what_people_forget_is_said_in_their_words(text: str, said: str) -> None:
-    tree, faults = read(text.encode(), "f")
+def test_common_yaml_mistakes_get_specific_messages(text: str, said: str) -> None:
+    tree, errors = read(text.encode(), "f")
     assert tree is None
-    [fault] = faults
-    assert str(fault).startswith(f"f:{said}")
+    [error] = errors
+    assert str(error).startswith(f"f:{said}")
 
 
-def test_every_key_and_value_knows_its_place() -> None:
-    node, faults = read("a: 1\nb:\n  - x\n  - {c: 'd', é: [1, 2]}\n".encode(), "f.yaml")
-    assert not faults
+def test_every_key_and_value_has_a_position() -> None:
+    node, errors = read("a: 1\nb:\n  - x\n  - {c: 'd', é: [1, 2]}\n".encode(), "f.yaml")
+    assert not errors
     assert isinstance(node, Mapping)
     assert plain(node) == {"a": 1, "b": ["x", {"c": "d", "é": [1, 2]}]}
     assert str(place_of(node, ("a",))) == "f.yaml:1:4"
@@ -97,50 +97,51 @@ def test_both_parsers_of_pyyaml_give_the_same_tree(monkeypatch: pytest.MonkeyPat
     assert len(samples) > 20
     fast = [read(path.read_bytes(), "f") for path in samples]
     monkeypatch.delattr(yaml, "CBaseLoader")
-    for path, (node, faults) in zip(samples, fast, strict=True):
+    for path, (node, errors) in zip(samples, fast, strict=True):
         slow, slow_faults = read(path.read_bytes(), "f")
         assert (node is None) == (slow is None), path
         if node is not None and slow is not None:
             assert plain(node) == plain(slow), path
             assert _places(node) == _places(slow), path
-            assert faults == slow_faults, path
+            assert errors == slow_faults, path
 
 
 def _places(node: object) -> list[str]:
     if isinstance(node, Scalar):
         return [str(node.place)]
     if isinstance(node, Mapping):
-        own = [str(place) for place in node.places.values()]
-        return own + [place for child in node.items.values() for place in _places(child)]
-    return [place for child in node.items for place in _places(child)]  # type: ignore[attr-defined]  # a Sequence
+        key_positions = [str(position) for position in node.places.values()]
+        return key_positions + [position for child in node.items.values() for position in _places(child)]
+    # a Sequence
+    return [position for child in node.items for position in _places(child)]  # type: ignore[attr-defined]
 
 
-def test_a_byte_order_mark_and_windows_line_ends_are_taken() -> None:
-    node, faults = read(b"\xef\xbb\xbfa: 1\r\nb: 2\r\n", "f")
-    assert not faults
+def test_byte_order_mark_and_windows_line_endings_are_accepted() -> None:
+    node, errors = read(b"\xef\xbb\xbfa: 1\r\nb: 2\r\n", "f")
+    assert not errors
     assert node is not None
     assert plain(node) == {"a": 1, "b": 2}
 
 
-def test_what_is_not_utf8_is_pointed_at() -> None:
-    node, faults = read(b"a: 1\nb: caf\xe9\n", "f")
+def test_invalid_utf8_is_reported_with_its_position() -> None:
+    node, errors = read(b"a: 1\nb: caf\xe9\n", "f")
     assert node is None
-    assert [str(fault) for fault in faults] == ["f:2:7: found the byte 0xe9, expected text in UTF-8"]
+    assert [str(error) for error in errors] == ["f:2:7: found the byte 0xe9, expected text in UTF-8"]
 
 
 @reaches("gateway.config.reader.FILE_BYTES_MAX")
 @reaches("gateway.config.reader.FAULTS_MAX")
 @reaches("gateway.config.reader.DEPTH_MAX")
-def test_depth_size_and_faults_are_bounded() -> None:
-    node, faults = read(b"[" * (DEPTH_MAX + 1), "f")
+def test_depth_size_and_error_count_are_limited() -> None:
+    node, errors = read(b"[" * (DEPTH_MAX + 1), "f")
     assert node is None
-    assert "levels" in str(faults[-1])
-    node, faults = read(b" " * (FILE_BYTES_MAX + 1), "f")
+    assert "levels" in str(errors[-1])
+    node, errors = read(b" " * (FILE_BYTES_MAX + 1), "f")
     assert node is None
-    assert "bytes" in str(faults[0])
-    node, faults = read(b"- 01\n" * (FAULTS_MAX + 5), "f")
+    assert "bytes" in str(errors[0])
+    node, errors = read(b"- 01\n" * (FAULTS_MAX + 5), "f")
     assert node is None
-    assert len(faults) == FAULTS_MAX
+    assert len(errors) == FAULTS_MAX
 
 
 def test_messages_carry_no_control_characters_and_no_passwords() -> None:
@@ -170,22 +171,22 @@ LINE = re.compile(r"[^:]+:[0-9]+:[0-9]+: found .+, expected .+", re.DOTALL)
 
 
 def is_line(text: str) -> bool:
-    """`file:line:column: found …, expected …`."""
+    """Return whether the text has the form `file:line:column: found …, expected …`."""
     return LINE.fullmatch(text) is not None
 
 
 @given(st.one_of(st.binary(max_size=200), YAMLISH.map(str.encode)))
 @settings(max_examples=300, deadline=None)
-def test_any_bytes_give_a_tree_or_faults(data: bytes) -> None:
-    node, faults = read(data, "f")
-    assert all(is_line(str(fault)) for fault in faults)
+def test_any_bytes_give_a_tree_or_errors(data: bytes) -> None:
+    node, errors = read(data, "f")
+    assert all(is_line(str(error)) for error in errors)
     if node is not None:
         plain(node)
 
 
 @given(st.dictionaries(SECTIONS, VALUES, max_size=8))
 @settings(max_examples=100, deadline=None)
-def test_any_tree_gives_a_site_or_faults(
+def test_any_tree_gives_a_site_or_errors(
     tmp_path_factory: pytest.TempPathFactory, data: dict[str, object]
 ) -> None:
     path = tmp_path_factory.getbasetemp() / "any.yaml"

@@ -1,4 +1,4 @@
-"""Arrays of equal tags."""
+"""Tag arrays declared with `repeat`."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ def site_of(text: str, folder: Path) -> Site:
     return load(path, kinds())
 
 
-def test_an_array_is_as_if_each_member_had_been_written(tmp_path: Path) -> None:
+def test_array_equals_writing_each_member(tmp_path: Path) -> None:
     tags = site_of(SITE, tmp_path).devices["m1"].tags
-    found = {}
+    expanded = {}
     for name, spec in tags.items():
         assert isinstance(spec.model, ModbusTag)
-        found[name] = (str(spec.model.at), spec.model.bit, spec.model.scan, spec.model.unit)
-    assert found == {
+        expanded[name] = (str(spec.model.at), spec.model.bit, spec.model.scan, spec.model.unit)
+    assert expanded == {
         "volt1": ("hr:100", None, "slow", ""),
         "volt2": ("hr:102", None, "slow", "V"),
         "volt3": ("hr:104", None, "slow", ""),
@@ -84,28 +84,28 @@ ARRAY = "p{n}: {at: 'hr:0', repeat: {count: 3, stride: 2}}"
 @pytest.mark.parametrize(
     ("tags", "found"),
     [
-        ((ARRAY, "p2: {at: 'hr:50'}"), "found 'p2' as a member, which is there already"),
-        (("p2: {at: 'hr:50'}", ARRAY), "found 'p2' as a member, which is there already"),
+        ((ARRAY, "p2: {at: 'hr:50'}"), "found the array member 'p2', which already exists"),
+        (("p2: {at: 'hr:50'}", ARRAY), "found the array member 'p2', which already exists"),
         ((ARRAY, ARRAY.replace("p{n}", "p{n}0")), ""),
         (
             (ARRAY.replace("p{n}", "p1{n}"), ARRAY.replace("count: 3", "count: 11")),
-            "found 'p11' as a member, which is there already",
+            "found the array member 'p11', which already exists",
         ),
-        (("p{n}: {at: 39999, repeat: {count: 2, stride: 2}}",), "number 40001 as the last one"),
-        (("p{n}: {at: '09999', type: bool, repeat: {count: 2, stride: 2}}",), "'10001' as the last one"),
-        (("p{n}: {at: 40003, repeat: {count: 3, stride: -2}}",), "number 39999 as the last one"),
-        (("p{n}: {at: 49999, repeat: {count: 3, stride: 2}}",), "number 50003 as the last one"),
+        (("p{n}: {at: 39999, repeat: {count: 2, stride: 2}}",), "number 40001 as the last member"),
+        (("p{n}: {at: '09999', type: bool, repeat: {count: 2, stride: 2}}",), "'10001' as the last member"),
+        (("p{n}: {at: 40003, repeat: {count: 3, stride: -2}}",), "number 39999 as the last member"),
+        (("p{n}: {at: 49999, repeat: {count: 3, stride: 2}}",), "number 50003 as the last member"),
         (("p{n}: {at: 'hr:9999', repeat: {count: 2, stride: 1}}",), ""),
         (("p{n}: {at: 400009, repeat: {count: 2, stride: 1}}",), ""),
     ],
 )
-def test_no_member_takes_the_place_of_another_tag_or_leaves_its_table(
+def test_array_member_cannot_replace_a_tag_or_leave_its_table(
     tags: tuple[str, ...], found: str, tmp_path: Path
 ) -> None:
     text = BARE % ("\n      ".join(tags), "")
     if not found:
         assert len(site_of(text, tmp_path).devices["d"].tags) == sum(
-            3 if "count: 3" in one else 2 for one in tags
+            3 if "count: 3" in line else 2 for line in tags
         )
         return
     with pytest.raises(ConfigErrors) as errors:
@@ -128,17 +128,18 @@ expose: [{link: centre, common_address: 1, points: {d/p*: {at: 39999, type: floa
 """
 
 
-def test_numbers_that_name_no_table_run_on(tmp_path: Path) -> None:
+def test_addresses_without_tables_continue_across_ranges(tmp_path: Path) -> None:
     """Only a driver knows what its addresses mean."""
     site = site_of(NUMBERED, tmp_path)
     assert [getattr(tag.model, "at", 0) for tag in site.devices["d"].tags.values()] == [19999, 20000, 20001]
-    assert [getattr(one.model, "at", 0) for one in site.expose[0].points] == [39999, 40000, 40001]
+    assert [getattr(point.model, "at", 0) for point in site.expose[0].points] == [39999, 40000, 40001]
 
 
 def test_points_of_a_pattern_stay_in_their_table(tmp_path: Path) -> None:
     expose = "expose: [{link: hmi, unit: 1, points: {d/p*: {at: %s, type: uint16, stride: 2}}}]"
     (rule,) = site_of(BARE % (ARRAY, expose % 40001), tmp_path).expose
-    assert [str(one.model.at) for one in rule.points] == ["hr:0", "hr:2", "hr:4"]  # type: ignore[attr-defined]  # of Modbus
+    # of Modbus
+    assert [str(point.model.at) for point in rule.points] == ["hr:0", "hr:2", "hr:4"]  # type: ignore[attr-defined]
     with pytest.raises(ConfigErrors, match="40001 for d/p2, in another table"):
         site_of(BARE % (ARRAY, expose % 39999), tmp_path)
 
@@ -152,5 +153,5 @@ def test_points_of_a_pattern_stay_in_their_table(tmp_path: Path) -> None:
         ("hr:0x10", "hr:0x20"),
     ],
 )
-def test_of_bits_the_first_one_grows(at: str, next_at: str) -> None:
+def test_stride_shifts_the_start_bit_or_address(at: str, next_at: str) -> None:
     assert shifted(Scalar(at, FilePosition("f", 1, 1)), 16) == Scalar(next_at, FilePosition("f", 1, 1))

@@ -1,4 +1,4 @@
-"""The schema in the repository is that of the models, and the examples are valid under it."""
+"""The schema in the repository matches the models, and the examples are valid under it."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ from tests.config.loading import CONFIGS, SITES, whole_schema
 CASES = Path(__file__).parents[1] / "cases" / "config"
 
 
-def test_the_schema_in_the_repository_is_fresh() -> None:
+def test_schema_in_the_repository_is_up_to_date() -> None:
     assert (CONFIGS / "gateway.schema.json").read_text() == schema_text(kinds()), "run `gateway schema`"
 
 
 @pytest.mark.long
-def test_the_schema_is_the_same_each_time() -> None:
+def test_schema_is_deterministic() -> None:
     assert schema_text(kinds()) == schema_text(kinds())
 
 
-def test_every_key_that_users_write_is_explained() -> None:
+def test_every_key_has_a_description() -> None:
     for name, definition in schema(kinds())["$defs"].items():
-        for key, one in _properties(definition):
-            assert "description" in one or "$ref" in one or key in {"raw", "eu", "word", "byte"}, (
+        for key, node in _properties(definition):
+            assert "description" in node or "$ref" in node or key in {"raw", "eu", "word", "byte"}, (
                 f"{name}.{key}"
             )
 
 
 def _properties(definition: Any) -> list[tuple[str, Any]]:
-    found = list(definition.get("properties", {}).items())
+    properties = list(definition.get("properties", {}).items())
     for choice in definition.get("anyOf", ()):
-        found += _properties(choice)
-    return found
+        properties += _properties(choice)
+    return properties
 
 
 @pytest.mark.parametrize("path", SITES, ids=lambda path: path.name)
@@ -58,20 +58,23 @@ def test_examples_are_valid(path: Path) -> None:
         "scan-classes",
     ],
 )
-def test_faulty_files_are_not_valid(case: str) -> None:
+def test_invalid_files_fail_validation(case: str) -> None:
     assert faults_of(CASES / case / "gateway.yaml")
 
 
 def faults_of(path: Path) -> list[str]:
     node, _ = read(path.read_bytes(), path.name)
     assert node is not None
-    document = json.loads(json.dumps(plain(node)))  # as an editor sees it: keys are text
+    document = json.loads(json.dumps(plain(node)))  # as an editor sees it, with string keys
     root = whole_schema()
     return list(_Validator(root).faults(document, root, "$"))
 
 
 class _Validator:
-    """As much of JSON Schema 2020-12 as our schema uses; an unknown keyword fails the test."""
+    """A validator for the subset of JSON Schema 2020-12 that the schema uses.
+
+    Unknown keywords fail the test.
+    """
 
     KNOWN = frozenset(
         "$schema $defs $ref title description default type properties additionalProperties required items "
@@ -86,70 +89,70 @@ class _Validator:
     def __init__(self, root: Any) -> None:
         self.root = root
 
-    def faults(self, value: Any, one: Any, at: str) -> list[str]:
-        if isinstance(one, bool):
-            return [] if one else [f"{at}: refused"]
-        assert set(one) <= self.KNOWN, set(one) - self.KNOWN
-        found: list[str] = []
-        if "$ref" in one:
-            found += self.faults(value, self.root["$defs"][one["$ref"].rpartition("/")[2]], at)
-        found += self.choices(value, one, at)
-        if "type" in one:
-            types = one["type"] if isinstance(one["type"], list) else [one["type"]]
+    def faults(self, value: Any, node: Any, at: str) -> list[str]:
+        if isinstance(node, bool):
+            return [] if node else [f"{at}: refused"]
+        assert set(node) <= self.KNOWN, set(node) - self.KNOWN
+        errors: list[str] = []
+        if "$ref" in node:
+            errors += self.faults(value, self.root["$defs"][node["$ref"].rpartition("/")[2]], at)
+        errors += self.choices(value, node, at)
+        if "type" in node:
+            types = node["type"] if isinstance(node["type"], list) else [node["type"]]
             if not any(self.is_type(value, name) for name in types):
-                return [*found, f"{at}: {value!r} is no {types}"]
+                return [*errors, f"{at}: {value!r} is no {types}"]
         if isinstance(value, dict):
-            found += self.mapping(value, one, at)
+            errors += self.mapping(value, node, at)
         elif isinstance(value, list):
-            found += [
+            errors += [
                 f
                 for n, item in enumerate(value)
-                for f in self.faults(item, one.get("items", True), f"{at}[{n}]")
+                for f in self.faults(item, node.get("items", True), f"{at}[{n}]")
             ]
-            if not one.get("minItems", 0) <= len(value) <= one.get("maxItems", len(value)):
-                found.append(f"{at}: {len(value)} items")
+            if not node.get("minItems", 0) <= len(value) <= node.get("maxItems", len(value)):
+                errors.append(f"{at}: {len(value)} items")
         elif isinstance(value, str):
-            if "pattern" in one and not re.search(one["pattern"], value):
-                found.append(f"{at}: {value!r} !~ {one['pattern']}")
-            if not one.get("minLength", 0) <= len(value) <= one.get("maxLength", len(value)):
-                found.append(f"{at}: length of {value!r}")
-        elif self.is_type(value, "number") and not one.get("minimum", value) <= value <= one.get(
+            if "pattern" in node and not re.search(node["pattern"], value):
+                errors.append(f"{at}: {value!r} !~ {node['pattern']}")
+            if not node.get("minLength", 0) <= len(value) <= node.get("maxLength", len(value)):
+                errors.append(f"{at}: length of {value!r}")
+        elif self.is_type(value, "number") and not node.get("minimum", value) <= value <= node.get(
             "maximum", value
         ):
-            found.append(f"{at}: {value} out of bounds")
-        return found
+            errors.append(f"{at}: {value} out of bounds")
+        return errors
 
     def is_type(self, value: Any, name: str) -> bool:
         return isinstance(value, self.TYPES[name]) and (name == "boolean" or not isinstance(value, bool))
 
-    def choices(self, value: Any, one: Any, at: str) -> list[str]:
-        found: list[str] = []
-        if "enum" in one and value not in one["enum"]:
-            found.append(f"{at}: {value!r} not in {one['enum']}")
-        if "const" in one and value != one["const"]:
-            found.append(f"{at}: {value!r} is not {one['const']!r}")
-        if "anyOf" in one and all(self.faults(value, choice, at) for choice in one["anyOf"]):
-            found.append(
-                f"{at}: none of anyOf: {[self.faults(value, choice, at) for choice in one['anyOf']]}"
+    def choices(self, value: Any, node: Any, at: str) -> list[str]:
+        errors: list[str] = []
+        if "enum" in node and value not in node["enum"]:
+            errors.append(f"{at}: {value!r} not in {node['enum']}")
+        if "const" in node and value != node["const"]:
+            errors.append(f"{at}: {value!r} is not {node['const']!r}")
+        if "anyOf" in node and all(self.faults(value, choice, at) for choice in node["anyOf"]):
+            errors.append(
+                f"{at}: none of anyOf: {[self.faults(value, choice, at) for choice in node['anyOf']]}"
             )
-        if "oneOf" in one and sum(not self.faults(value, choice, at) for choice in one["oneOf"]) != 1:
-            found.append(f"{at}: not one of oneOf")
-        if "not" in one and not self.faults(value, one["not"], at):
-            found.append(f"{at}: is what it must not be")
-        return found
+        if "oneOf" in node and sum(not self.faults(value, choice, at) for choice in node["oneOf"]) != 1:
+            errors.append(f"{at}: not one of oneOf")
+        if "not" in node and not self.faults(value, node["not"], at):
+            errors.append(f"{at}: is what it must not be")
+        return errors
 
-    def mapping(self, value: dict[str, Any], one: Any, at: str) -> list[str]:
-        found = [f"{at}: no {key}" for key in one.get("required", ()) if key not in value]
-        if not one.get("minProperties", 0) <= len(value) <= one.get("maxProperties", len(value)):
-            found.append(f"{at}: {len(value)} keys")
+    def mapping(self, value: dict[str, Any], node: Any, at: str) -> list[str]:
+        errors = [f"{at}: no {key}" for key in node.get("required", ()) if key not in value]
+        if not node.get("minProperties", 0) <= len(value) <= node.get("maxProperties", len(value)):
+            errors.append(f"{at}: {len(value)} keys")
         for key, child in value.items():
-            if "propertyNames" in one:
-                found += self.faults(key, one["propertyNames"], f"{at}.{key}")
+            if "propertyNames" in node:
+                errors += self.faults(key, node["propertyNames"], f"{at}.{key}")
             like = (
                 inner
-                for pattern, inner in one.get("patternProperties", {}).items()
+                for pattern, inner in node.get("patternProperties", {}).items()
                 if re.search(pattern, key)
             )
-            inner = one.get("properties", {}).get(key, next(like, one.get("additionalProperties", True)))
-            found += self.faults(child, inner, f"{at}.{key}")
-        return found
+            inner = node.get("properties", {}).get(key, next(like, node.get("additionalProperties", True)))
+            errors += self.faults(child, inner, f"{at}.{key}")
+        return errors

@@ -33,7 +33,7 @@ def test_the_schema_is_a_valid_schema() -> None:
 def test_a_shipped_configuration_is_valid(path: Path) -> None:
     node, _ = read(path.read_bytes(), path.name)
     assert node is not None
-    document = json.loads(json.dumps(plain(node)))  # as an editor sees it: keys are text
+    document = json.loads(json.dumps(plain(node)))  # as an editor sees it, with string keys
     error = best_match(Draft202012Validator(whole_schema()).iter_errors(document))
     assert error is None, f"{error.json_path}: {error.message}"
 

@@ -61,7 +61,7 @@ def _is_exempt(path: tuple[str, ...]) -> bool:
     return isinstance(shape.mark, NotSecret) or shape.mark == FileRef()
 
 
-def test_shipped_drivers_declare_inline_secrets_only_where_a_file_names_the_driver() -> None:
+def test_shipped_drivers_have_inline_secrets_only_where_the_driver_is_named() -> None:
     """Otherwise `root_shape` would have to import every driver."""
     marks = marked_keys(root_shape(KINDS, KINDS.installed()))
     sections = {path[0] for path, mark in marks if isinstance(mark, SecretMark)}
@@ -106,7 +106,7 @@ WRITTEN = {
 
 
 @pytest.mark.parametrize("text", WRITTEN.values(), ids=WRITTEN)
-def test_a_secret_is_hidden_and_comes_back(text: str, tmp_path: Path) -> None:
+def test_secret_is_hidden_and_restored(text: str, tmp_path: Path) -> None:
     placeholders = SecretPlaceholders(b"key", KINDS)
     hidden = placeholders.hide(text)
     assert "s3cret" not in hidden
@@ -120,7 +120,7 @@ def test_a_secret_is_hidden_and_comes_back(text: str, tmp_path: Path) -> None:
     assert "s3cret" not in str(check(tmp_path, KINDS).errors)
 
 
-def test_what_is_no_secret_stays_in_a_backup() -> None:
+def test_non_secrets_stay_in_a_backup() -> None:
     text = (
         "# webhook: the pager of the night shift\n# see https://docs.example/pager?page=2\n"
         "devices: {a: {description: 'Password: see the manual', tags: {token: {at: 1}, secret: 'hr:2'}}}\n"
@@ -138,7 +138,7 @@ def test_a_placeholder_cannot_be_moved_to_where_its_secret_is_visible() -> None:
         placeholders.restore("x", placeholders.hide(text).replace("webhook", "ca"), [text])
 
 
-def test_secrets_are_put_back_by_key_and_missing_ones_are_named(tmp_path: Path) -> None:
+def test_secrets_are_restored_by_key_and_missing_ones_are_named(tmp_path: Path) -> None:
     old = HEAD + "notify: {to: {a: {webhook: 'https://h/old'}, b: {webhook: 'https://h/gone'}}}\n"
     now = "notify:\n  to:\n    a:\n      webhook: >-\n        https://h/new,1\n"
     saved, keys = leave_out(old.encode(), KINDS)
@@ -153,7 +153,7 @@ def test_secrets_are_put_back_by_key_and_missing_ones_are_named(tmp_path: Path) 
     assert ["from a backup without secrets" in line for line in report.warnings] == [True]
 
 
-def test_a_password_is_not_put_back_into_the_url_of_another_host() -> None:
+def test_password_is_not_restored_into_the_url_of_another_host() -> None:
     saved, keys = leave_out(b"a: {url: https://gw:old@first/, b: 1}\n", KINDS)
     assert put_back(saved, [b"a: {url: https://gw:new@second/}\n"], KINDS) == (saved, keys)
     assert put_back(saved, [b"a: {url: https://gw:new@first/}\n"], KINDS) == (

@@ -6,11 +6,11 @@ from gateway.config import credentials
 from gateway.config.credentials import credential_path
 
 
-def test_a_credential_of_the_running_service_is_found_for_its_configuration_only(tmp_path, monkeypatch):
+def test_service_credential_is_found_only_for_the_services_configuration(tmp_path, monkeypatch):
     site, other, loaded, unit = (tmp_path / name for name in ("site", "other", "loaded", "unit"))
     loaded.mkdir()
     (loaded / "mqtt").touch()
-    (loaded / "gateway_deleted").touch()  # a copy from the start, which the next start will not have
+    (loaded / "gateway_deleted").touch()  # a stale copy from start-up, which the next start will not have
     unit.write_text(f"[Service]\nLoadCredential=gateway:{site}/credentials\n")
     monkeypatch.setattr(credentials, "SERVICE_CREDENTIALS", loaded)
     monkeypatch.setattr(credentials, "SERVICE_UNITS", (tmp_path / "missing", unit))

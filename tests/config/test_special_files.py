@@ -1,4 +1,4 @@
-"""A pipe, a device or a directory in the place of a file is an error, and never blocks."""
+"""A pipe, device or directory in place of a file is an error, and never blocks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ HEAD = "version: 1\ngateway: {name: gw1}\n"
         "http: {commands: {c: {token_file: special}}}",
     ],
 )
-def test_a_special_file_is_refused_with_its_position(tmp_path: Path, section: str, kind: str) -> None:
+def test_special_file_is_rejected_with_its_position(tmp_path: Path, section: str, kind: str) -> None:
     special = tmp_path / "special"
     if kind == "pipe":
         os.mkfifo(special)
@@ -39,13 +39,13 @@ def test_a_special_file_is_refused_with_its_position(tmp_path: Path, section: st
     result = CliRunner().invoke(cli, ["check", str(tmp_path)])
     assert result.exit_code == 78
     lines = [line for line in result.output.splitlines() if f"{tmp_path}/gateway.yaml:3:" in line]
-    assert any("not a file" in line or "Is a directory" in line for line in lines), result.output
+    assert any("not a regular file" in line or "Is a directory" in line for line in lines), result.output
 
 
-def test_a_pipe_as_the_main_file_is_refused(tmp_path: Path) -> None:
+def test_pipe_as_the_main_file_is_rejected(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "gateway.yaml")
     result = CliRunner().invoke(cli, ["check", str(tmp_path)])
-    assert "not a file but a pipe" in f"{result.output}{result.exception}"
+    assert "is a pipe" in f"{result.output}{result.exception}"
 
 
 def test_only_a_pipe_with_a_writer_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""Words that other rooms know too are the same there: config stands below them and cannot import them."""
+"""Enumerated values that `config` duplicates from higher layers, which it cannot import, stay in sync."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ def with_member(directory: Path, scene: Scene, **options: Any) -> None:
 
 
 async def refused(call: Awaitable[Any], reason: int, field: str = "") -> str:
-    """The text of a refusal."""
+    """Await a call that must fail with `reason` and `field`, and return the error message."""
     code, text, fault = await refusal(call)
     assert (fault.reason, fault.field) == (reason, field), (code, text)
     return text
@@ -52,8 +52,8 @@ def check_an_object_comes_back_as_it_was(tmp_path: Path) -> None:
         assert entry.object.sha256 == hashlib.sha256(CONTENT).digest()
         assert await member.download("pictures/1") == (entry, CONTENT)
         for offset, length in ((0, 1), (1 << 20, 5), ((1 << 20) - 2, 4), (len(CONTENT), 1), (7, 3 << 20)):
-            _, found = await member.download("pictures/1", offset=offset, length=length)
-            assert found == CONTENT[offset : offset + length]
+            _, data = await member.download("pictures/1", offset=offset, length=length)
+            assert data == CONTENT[offset : offset + length]
         await member.upload("pictures/empty", b"")
         assert (await member.download("pictures/empty"))[1] == b""
         await refused(member.download("pictures/1", offset=-1), error_pb2.REASON_INVALID, "offset")
@@ -76,11 +76,12 @@ def check_an_object_is_found_by_its_labels(tmp_path: Path) -> None:
         request = storage_service_pb2.QueryRequest(
             filter=storage_service_pb2.Filter(label=condition), min_revision=entry.address.revision
         )
-        found = await member.storage.Query(request)
-        assert list(found.entries) == [entry]
-        assert found.revision >= entry.address.revision
+        response = await member.storage.Query(request)
+        assert list(response.entries) == [entry]
+        assert response.revision >= entry.address.revision
         request.min_revision = 10**6
-        for timeout_s in (0.5, 2, 9):  # it is said in the last tenth, which a busy machine may miss
+        # the error is sent in the last tenth of the timeout, which a busy machine may miss
+        for timeout_s in (0.5, 2, 9):
             call = member.storage.Query(request, timeout=timeout_s)
             if await call.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
                 break
@@ -96,9 +97,9 @@ def check_a_repeated_commit_is_done_once(tmp_path: Path) -> None:
         identity = WriteIdentity(session=session, serial=1)
         receipts = await member.put([b"one"])
         first = await member.commit("a", b"one", receipts, identity=identity, if_revision=0)
-        again = await member.commit("a", b"one", receipts, identity=identity, if_revision=0)
-        assert again.address == first.address
-        assert again.created_revision == first.created_revision
+        retried = await member.commit("a", b"one", receipts, identity=identity, if_revision=0)
+        assert retried.address == first.address
+        assert retried.created_revision == first.created_revision
         versions = await member.stub.ListVersions(ListVersionsRequest(key="a"))
         assert [entry.address for entry in versions.entries] == [first.address]
 
@@ -116,7 +117,7 @@ class Caller:
 
 
 class NameJudge:
-    """Believes what the metadata say."""
+    """An authoriser that trusts the name in the call metadata."""
 
     def admit(self, _method: str, _request: Any, context: Any) -> Caller:
         return Caller(dict(context.invocation_metadata())["name"])
@@ -124,7 +125,7 @@ class NameJudge:
     def judge(self, _method: str, _request: Any, _application: Any, _context: Any) -> None:
         """Allow everything."""
 
-    def readmit(self, _method: str, _request: Any, _application: Any, _answer: Any) -> float:
+    def readmit(self, _method: str, _request: Any, _application: Any, _response: Any) -> float:
         return 0.0
 
 
@@ -138,8 +139,8 @@ def check_a_hash_alone_opens_nothing(tmp_path: Path) -> None:
             return receipt
 
         async def commit(name: str, key: str, receipt: ChunkReceipt) -> None:
-            whole = hashlib.sha256(b"secret").digest()
-            request = CommitRequest(key=key, chunks=[receipt], sha256=whole)
+            digest = hashlib.sha256(b"secret").digest()
+            request = CommitRequest(key=key, chunks=[receipt], sha256=digest)
             await member.stub.Commit(request, metadata=(("name", name),))
 
         receipt = await put("ward")
@@ -147,22 +148,23 @@ def check_a_hash_alone_opens_nothing(tmp_path: Path) -> None:
         await member.copy.catch_up()
         await member.indexer.reach(member.copy.revision)
         alone = ChunkReceipt(sha256=receipt.sha256, size=receipt.size)
-        for given in (receipt, alone):  # somebody else's receipt is no better than none
-            text = await refused(commit("thief", "thief/1", given), error_pb2.REASON_INVALID, "chunks[0]")
-            assert "expected one that this application got from PutChunks" in text
+        for attempt in (receipt, alone):  # another application's receipt is no better than none
+            text = await refused(commit("thief", "thief/1", attempt), error_pb2.REASON_INVALID, "chunks[0]")
+            assert "expected a receipt that this application got from PutChunks" in text
         await commit("ward", "ward/2", alone)
-        await commit("thief", "thief/1", await put("thief"))  # who has the bytes may keep them
+        # an application that has the bytes may store them
+        await commit("thief", "thief/1", await put("thief"))
         await member.copy.catch_up()
-        for name, found in (("ward", ["ward/1", "ward/2"]), ("thief", ["thief/1"])):
+        for name, expected_keys in (("ward", ["ward/1", "ward/2"]), ("thief", ["thief/1"])):
             query = storage_service_pb2.QueryRequest(min_revision=member.copy.revision)
             page = await member.storage.Query(query, metadata=(("name", name),))
-            assert [entry.address.key for entry in page.entries] == found
+            assert [entry.address.key for entry in page.entries] == expected_keys
 
     with_member(tmp_path, scene, judge=NameJudge())
 
 
 class LoggedIn:
-    """The real judge, which gets the same token with every call."""
+    """Wraps the real authoriser, supplying the same token for every call."""
 
     access: Any = None
     token = ""
@@ -188,10 +190,10 @@ class LoggedIn:
 
 @asynccontextmanager
 async def with_quota(path: Path, quota_bytes: int, count: int = 1, **settings: Any) -> AsyncIterator[Any]:
-    judge = LoggedIn()
-    async with members(path, count, judge=judge, **settings) as there:
-        first = there[0]
-        access = judge.access = first.access = ApplicationAccess(
+    authorizer = LoggedIn()
+    async with members(path, count, judge=authorizer, **settings) as started:
+        first = started[0]
+        access = authorizer.access = first.access = ApplicationAccess(
             first.objects._engine,
             first.copy,
             first.clock,
@@ -200,12 +202,12 @@ async def with_quota(path: Path, quota_bytes: int, count: int = 1, **settings: A
             retention=first.objects.retention,
         )
         running = asyncio.create_task(access.run())
-        secret = await Administrator.add(judge, "app", "read,write *", stored_bytes_max=quota_bytes)
+        secret = await Administrator.add(authorizer, "app", "read,write *", stored_bytes_max=quota_bytes)
         await until(lambda: access.directory.find("app") and access._quotas.is_counted)
-        judge.token = (await access.issuer.issue("app", secret, "")).token
+        authorizer.token = (await access.issuer.issue("app", secret, "")).token
         await first.copy.catch_up()
         try:
-            yield there
+            yield started
         finally:
             running.cancel()
             await asyncio.wait([running])

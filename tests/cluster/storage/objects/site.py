@@ -1,4 +1,4 @@
-"""Members of a site in one process: each with its disk, its server and its copy of one store."""
+"""In-process members of a site, each with its own disk, server and copy of a shared store."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from tests.patience import patience
 
 
 class MovedClock(SystemClock):
-    """The real one, some days ahead."""
+    """The system clock, moved ahead by `days`."""
 
     days = 0.0
 
@@ -44,7 +44,7 @@ class MovedClock(SystemClock):
 
 
 class Member:
-    """`start` it, and `stop` it like a process that is killed."""
+    """One member. `stop` ends it abruptly, like a killed process."""
 
     def __init__(
         self, name: str, engine: StoreEngine, directory: Path, *, settings: ObjectSettings, judge: Any = None
@@ -61,7 +61,7 @@ class Member:
             directory=directory / "chunks",
             member=name,
             settings=settings,
-            files=None,  # type: ignore[arg-type]  # no test of it asks for a file
+            files=None,  # type: ignore[arg-type]  # no test here requests a file
             clock=clock,
         )
         storage = StorageService(engine, self.copy, clock=clock, replacing=self.objects.retention)
@@ -98,18 +98,18 @@ class Member:
         await self.objects.close()
         await self.indexer.close()
 
-    # As a client
+    # Client operations
 
     async def put(self, chunks: Iterable[bytes]) -> list[ChunkReceipt]:
-        """Each chunk is sent once the receipt of the one before is here."""
+        """Upload chunks one at a time, waiting for each receipt, and return the receipts."""
         call = self.stub.PutChunks()
         receipts = []
         for data in chunks:
             await call.write(PutChunksRequest(data=data))
-            answer = await call.read()
-            if answer is grpc.aio.EOF:
-                await call  # raises why
-            receipts.append(answer.receipt)
+            response = await call.read()
+            if response is grpc.aio.EOF:
+                await call  # raises the call's error
+            receipts.append(response.receipt)
         await call.done_writing()
         assert await call.read() is grpc.aio.EOF
         return receipts
@@ -119,8 +119,8 @@ class Member:
         return await self.commit(key, content, receipts, **fields)
 
     async def commit(self, key: str, content: bytes, receipts: Sequence[ChunkReceipt], **fields: Any) -> Any:
-        wanted = {"sha256": hashlib.sha256(content).digest()} | fields
-        return (await self.stub.Commit(CommitRequest(key=key, chunks=receipts, **wanted))).entry
+        request_fields = {"sha256": hashlib.sha256(content).digest()} | fields
+        return (await self.stub.Commit(CommitRequest(key=key, chunks=receipts, **request_fields))).entry
 
     async def download(self, key: str, **fields: Any) -> tuple[Any, bytes]:
         request = DownloadRequest(**fields)
@@ -133,8 +133,8 @@ class Member:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """`members` limits how long."""
-    while not condition():  # noqa: ASYNC110 - it has no event
+    """Poll until `condition` holds. The timeout in `members` limits the wait."""
+    while not condition():  # noqa: ASYNC110 - there is no event to await
         await asyncio.sleep(0.01)
 
 
@@ -146,21 +146,21 @@ def chunks_of(content: bytes) -> list[bytes]:
 async def members(
     directory: Path, count: int = 1, *, judge: Any = None, **settings: Any
 ) -> AsyncIterator[Any]:
-    """Started ones."""
+    """Start `count` members and yield them."""
     engine = StoreEngine()
     settings = {"copies": min(2, count), "copies_min": min(2, count)} | settings
-    there = [
+    started = [
         Member(f"{number}", engine, directory / f"{number}", settings=ObjectSettings(**settings), judge=judge)
         for number in range(1, count + 1)
     ]
     async with asyncio.timeout(patience(30)):
-        for member in there:
+        for member in started:
             await member.start()
         try:
-            for member in there:
+            for member in started:
                 await member.copy.catch_up()
-            yield there
+            yield started
         finally:
-            for member in there:
+            for member in started:
                 if not all(task.done() for task in member.tasks):
                     await member.stop()

@@ -1,4 +1,4 @@
-"""Chunk files: whole and durable, or not there; flipped bytes are noticed; a full disk is refused."""
+"""Chunk files are written atomically and durably, corruption is detected, and a full disk is an error."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DATA = b"picture" * 1000
 DIGEST = digest_of(DATA)
 
 
-def test_a_chunk_is_found_under_its_digest(tmp_path: Path) -> None:
+def test_chunk_is_stored_under_its_digest(tmp_path: Path) -> None:
     files = ChunkFiles(tmp_path / "chunks", RealFileSystem())
     assert files.read(DIGEST) is None
     files.keep(DIGEST, DATA)
@@ -29,7 +29,7 @@ def test_a_chunk_is_found_under_its_digest(tmp_path: Path) -> None:
     assert files.digests(range(DIGEST[0], 256)) == set()
 
 
-def test_a_flipped_byte_is_noticed_and_gone_once_the_chunk_is_sent_again(tmp_path: Path) -> None:
+def test_flipped_byte_is_detected_and_repaired_by_storing_again(tmp_path: Path) -> None:
     files = ChunkFiles(tmp_path, RealFileSystem())
     files.keep(DIGEST, DATA)
     path = tmp_path / DIGEST.hex()[:2] / DIGEST.hex()
@@ -43,17 +43,17 @@ def test_a_flipped_byte_is_noticed_and_gone_once_the_chunk_is_sent_again(tmp_pat
     assert files.read(DIGEST) == DATA
 
 
-def test_the_last_256_mb_are_for_measured_values() -> None:
+def test_last_256_mb_are_reserved_for_measured_values() -> None:
     disk = FaultyFileSystem()
     disk.room = FREE_BYTES_MIN + len(DATA) - 1
     files = ChunkFiles(Path("/chunks"), disk)
-    with pytest.raises(StorageFull, match="stay free for measured values"):
+    with pytest.raises(StorageFull, match="are reserved for measured values"):
         files.keep(DIGEST, DATA)
     assert disk.entries == {}
 
 
 @pytest.mark.parametrize(("code", "kind"), [(errno.ENOSPC, StorageFull), (errno.EIO, StorageError)])
-def test_nothing_is_left_of_what_the_disk_did_not_take(code: int, kind: type[StorageError]) -> None:
+def test_failed_write_leaves_no_file(code: int, kind: type[StorageError]) -> None:
     disk = FaultyFileSystem()
     disk.sync_error = code
     files = ChunkFiles(Path("/chunks"), disk)
@@ -62,22 +62,22 @@ def test_nothing_is_left_of_what_the_disk_did_not_take(code: int, kind: type[Sto
     assert disk.entries == {}
 
 
-def test_after_a_power_cut_each_chunk_is_whole_or_not_there() -> None:
+def test_each_chunk_is_complete_or_absent_after_a_power_cut() -> None:
     others = [bytes([number]) * 900 for number in range(3)]
     crashes = 0
     for crash_at in range(1, 40):
         disk = FaultyFileSystem(crash_at)
         disk.crash_at = crash_at
-        files, kept = ChunkFiles(Path("/chunks"), disk), []
+        files, stored = ChunkFiles(Path("/chunks"), disk), []
         try:
             for data in others:
                 files.keep(digest_of(data), data)
-                kept.append(data)
+                stored.append(data)
         except Crash:
             crashes += 1
         after = ChunkFiles(Path("/chunks"), disk.after_crash(crash_at))
         after.begin()
         for data in others:
-            found = after.read(digest_of(data))
-            assert found == data or (found is None and data not in kept)
+            recovered = after.read(digest_of(data))
+            assert recovered == data or (recovered is None and data not in stored)
     assert crashes > 10

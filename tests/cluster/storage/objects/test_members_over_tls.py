@@ -1,4 +1,4 @@
-"""Members reach each other with the certificate that the store names, and with no other one."""
+"""Members connect to each other only if the certificate matches the one recorded in the store."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ def certificate(directory: Path) -> CertificateInfo:
     return prepare(directory, ["gw1.plant"])
 
 
-def test_a_chunk_goes_to_the_member_whose_certificate_it_is(tmp_path: Path) -> None:
+def test_chunk_is_sent_only_to_a_member_with_the_recorded_certificate(tmp_path: Path) -> None:
     info, other = certificate(tmp_path / "own"), certificate(tmp_path / "other")
     trusts = {
         (tmp_path / "own" / AUTHORITY).read_text(): True,
-        Path(info.file).read_text(): True,  # the site's own certificate stands for itself
+        Path(info.file).read_text(): True,  # the site's own certificate is trusted directly
         (tmp_path / "other" / AUTHORITY).read_text(): False,
         Path(other.file).read_text(): False,
     }

@@ -1,4 +1,4 @@
-"""A gigabyte through a connection that is cut ten times, to three real members of which one is killed."""
+"""Upload a gigabyte to three real members while the connection is cut ten times and one member is killed."""
 
 from __future__ import annotations
 
@@ -37,16 +37,18 @@ def site(tmp_path: Path) -> Iterator[tuple[Members, dict[int, Storage]]]:
     no_tracebacks(members.gateways.values())
 
 
-def memory_kb(storage: Storage, what: str) -> int:
+def memory_kb(storage: Storage, field: str) -> int:
     assert storage.process is not None
     text = Path(f"/proc/{storage.process.pid}/status").read_text()
-    return int(text.split(f"{what}:")[1].split()[0])
+    return int(text.split(f"{field}:")[1].split()[0])
 
 
-def test_the_same_bytes_and_one_chunk_repeated_for_each_cut(site: tuple[Members, dict[int, Storage]]) -> None:
+def test_content_is_intact_and_each_cut_resends_at_most_one_chunk(
+    site: tuple[Members, dict[int, Storage]],
+) -> None:
     members, storages = site
     content = Content(1, 1 << 30)
-    places = [number * content.size // CUTS + 5_000_000 for number in range(CUTS)]
+    cut_offsets = [number * content.size // CUTS + 5_000_000 for number in range(CUTS)]
 
     metadata = storages[1].metadata
 
@@ -54,7 +56,7 @@ def test_the_same_bytes_and_one_chunk_repeated_for_each_cut(site: tuple[Members,
         warm = Uploader([storage.address for storage in storages.values()], metadata)
         await warm.upload("warm", Content(2, 8 << 20))
         before = memory_kb(storages[1], "VmRSS")
-        async with CutLine(storages[1].address, places).up() as line:
+        async with CutLine(storages[1].address, cut_offsets).up() as line:
             uploader = Uploader([line.address], metadata)
             uploading = asyncio.create_task(uploader.upload("film", content))
             await until(lambda: uploader.sent >= content.count // 2 or uploading.done())

@@ -1,4 +1,4 @@
-"""Objects over gRPC: streams of chunks, versions, retention, and everything that can be wrong with them."""
+"""Objects over gRPC: chunk streams, versions, retention and error cases."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.cluster.storage.serving import refusal
 from tests.declared_limits import reaches
 
 
-def test_an_object_comes_back_as_it_was(tmp_path: Path) -> None:
+def test_object_round_trips(tmp_path: Path) -> None:
     check_an_object_comes_back_as_it_was(tmp_path)
 
 
@@ -39,8 +39,8 @@ def test_an_object_is_found_by_its_labels(tmp_path: Path) -> None:
     check_an_object_is_found_by_its_labels(tmp_path)
 
 
-@pytest.mark.parametrize("bytes_max", [1 << 20, 100])  # as with manifests too large for one transaction
-def test_older_versions_stay_until_there_are_too_many(
+@pytest.mark.parametrize("bytes_max", [1 << 20, 100])  # 100 simulates manifests too large for one transaction
+def test_older_versions_are_kept_up_to_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bytes_max: int
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.objects.retention.VALUE_BYTES_MAX", bytes_max)
@@ -52,8 +52,8 @@ def test_older_versions_stay_until_there_are_too_many(
         assert list(versions) == entries[:0:-1]
         assert {entry.created_revision for entry in versions} == {entries[0].address.revision}
         for entry, content in zip(entries[1:], contents[1:], strict=True):
-            found = await download_revision(member, "recipe", entry.address.revision)
-            assert found == content
+            downloaded = await download_revision(member, "recipe", entry.address.revision)
+            assert downloaded == content
         await refused(
             download_revision(member, "recipe", entries[0].address.revision),
             error_pb2.REASON_NOT_FOUND,
@@ -73,7 +73,7 @@ async def download_revision(member: Member, key: str, revision: int) -> bytes:
     return (await member.download(key, address={"revision": revision}))[1]
 
 
-def test_a_locked_object_stays_and_one_with_an_end_goes(tmp_path: Path) -> None:
+def test_locked_object_is_protected_and_expired_object_is_deleted(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         await member.upload("film", b"locked", lock_for={"seconds": 3600}, keep_for={"seconds": 7200})
         write = storage_service_pb2.Write(key="film", value=b"")
@@ -100,7 +100,7 @@ def test_a_locked_object_stays_and_one_with_an_end_goes(tmp_path: Path) -> None:
     with_member(tmp_path, scene)
 
 
-def test_only_what_was_sent_and_fits_becomes_an_object(tmp_path: Path) -> None:
+def test_commit_requires_valid_receipts_and_matching_content(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         receipts = await member.put(chunks_of(CONTENT))
         first, second, last = receipts
@@ -108,16 +108,20 @@ def test_only_what_was_sent_and_fits_becomes_an_object(tmp_path: Path) -> None:
         forged.kept_until.seconds += 1
         alone = ChunkReceipt(sha256=first.sha256, size=first.size)
         invalid = error_pb2.REASON_INVALID
-        for chunks, field, words in (
+        for chunks, field, expected in (
             ([second, first, last], "sha256", "in this order"),
-            ([first, last, second], "chunks[1].size", "only the last one may be smaller"),
+            ([first, last, second], "chunks[1].size", "only the last chunk may be smaller"),
             ([first, second], "sha256", "in this order"),
             ([first] * 16_385, "chunks", "at most 16384"),
-            ([forged, second, last], "chunks[0]", "no receipt that holds"),
-            ([first, alone, last], "chunks[1]", "expected one that this application got from PutChunks"),
+            ([forged, second, last], "chunks[0]", "an invalid or expired receipt"),
+            (
+                [first, alone, last],
+                "chunks[1]",
+                "expected a receipt that this application got from PutChunks",
+            ),
             ([first, ChunkReceipt(sha256=b"x", size=5)], "chunks[1].sha256", "expected 32"),
         ):
-            assert words in await refused(member.commit("a", CONTENT, chunks), invalid, field)
+            assert expected in await refused(member.commit("a", CONTENT, chunks), invalid, field)
         for fields, field in (
             ({"sha256": b"x"}, "sha256"),
             ({"sha256": bytes(32)}, "sha256"),
@@ -129,17 +133,18 @@ def test_only_what_was_sent_and_fits_becomes_an_object(tmp_path: Path) -> None:
         await refused(member.commit("", CONTENT, receipts), invalid, "key")
         await refused(member.put([b""]), invalid, "data")
         await refused(member.put([bytes(CHUNK_BYTES + 1)]), invalid, "data")
-        assert len(member.copy) == 2  # nothing but the members' key and the record of this one
+        assert len(member.copy) == 2  # only the members' shared key and this member's record
         await member.commit("a", CONTENT, receipts)
         await member.copy.catch_up()
         await member.indexer.reach(member.copy.revision)
-        await member.commit("b", CONTENT, [alone, second, last])  # it may read an object that has the chunk
+        # allowed: it may read an object that has the chunk
+        await member.commit("b", CONTENT, [alone, second, last])
         assert await member.download("b") == (await member.download("b"))
 
     with_member(tmp_path, scene)
 
 
-def test_two_who_write_the_same_key_do_not_both_win(tmp_path: Path) -> None:
+def test_only_one_of_two_conditional_commits_succeeds(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         entry = await member.upload("a", b"one", if_revision=0)
         text = await refused(
@@ -152,20 +157,18 @@ def test_two_who_write_the_same_key_do_not_both_win(tmp_path: Path) -> None:
     with_member(tmp_path, scene)
 
 
-def test_a_repeated_commit_is_done_once(tmp_path: Path) -> None:
+def test_retried_commit_is_applied_once(tmp_path: Path) -> None:
     check_a_repeated_commit_is_done_once(tmp_path)
 
 
-def test_an_upload_that_stands_still_is_ended_and_goes_on(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_idle_upload_times_out_and_can_be_resumed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scene(member: Member) -> None:
         data = chunks_of(CONTENT)
         receipts = await member.put(data[:1])
         monkeypatch.setattr(object_service, "IDLE_S", 0.05)
         call = member.stub.PutChunks()
         text = await refused(call.read(), error_pb2.REASON_UNAVAILABLE)
-        assert "go on with the receipts" in text
+        assert "resume within a day, using the receipts" in text
         monkeypatch.setattr(object_service, "IDLE_S", 60)
         receipts += await member.put(data[1:])
         await member.commit("a", CONTENT, receipts)
@@ -175,16 +178,14 @@ def test_an_upload_that_stands_still_is_ended_and_goes_on(
 
 
 @reaches("gateway.cluster.storage.objects.object_service.STREAMS_MAX")
-def test_more_streams_than_fit_the_memory_are_refused(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_streams_above_the_limit_are_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(object_service, "STREAMS_MAX", 1)
 
     async def scene(member: Member) -> None:
         call = member.stub.PutChunks()
         await call.write(PutChunksRequest(data=b"1"))
         await call.read()
-        # Nothing is written: gRPC's client loses the reason of a refusal that crosses a write.
+        # Do not write: the gRPC client loses the error details if a rejection crosses a write.
         await refused(member.stub.PutChunks().read(), error_pb2.REASON_FULL)
         call.cancel()
         await until(lambda: not member.objects.service._streams)
@@ -193,12 +194,12 @@ def test_more_streams_than_fit_the_memory_are_refused(
     with_member(tmp_path, scene)
 
 
-def test_a_full_disk_is_told_as_such(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scene(member: Member) -> None:
         monkeypatch.setattr("gateway.disk.room.FREE_BYTES_MIN", 1 << 60)
         code, text, fault = await refusal(member.put([b"1"]))
         assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, error_pb2.REASON_FULL)
-        assert "stay free for measured values" in text
+        assert "are reserved for measured values" in text
         assert member.objects.status().is_full
 
     with_member(tmp_path, scene)
@@ -208,11 +209,11 @@ def test_a_value_can_be_read_as_a_stream_too(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         write = storage_service_pb2.Write(key="a", value=b"12345")
         await member.storage.Write(storage_service_pb2.WriteRequest(write=write))
-        entry, found = await member.download("a", offset=1, length=3)
-        assert (entry.value, found) == (b"12345", b"234")
+        entry, data = await member.download("a", offset=1, length=3)
+        assert (entry.value, data) == (b"12345", b"234")
 
     with_member(tmp_path, scene)
 
 
-def test_a_hash_alone_opens_nothing(tmp_path: Path) -> None:
+def test_hash_alone_grants_no_access(tmp_path: Path) -> None:
     check_a_hash_alone_opens_nothing(tmp_path)

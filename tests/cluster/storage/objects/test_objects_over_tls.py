@@ -1,4 +1,4 @@
-"""Two real gateways as a site has them: with TLS, an application with a token, and a copy of all on each."""
+"""Two real gateways in a production setup: TLS, an application with a token, and all chunks on both."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ def site(tmp_path: Path) -> Iterator[dict[int, Storage]]:
         members.stop()
 
 
-def test_members_keep_each_others_chunks_over_tls(site: dict[int, Storage]) -> None:
-    said = site[1].app("add", "camera", "--may", "read,write pictures/*")
-    secret = re.search(r"gws_\S+", said)
-    assert secret, said
+def test_members_replicate_chunks_over_tls(site: dict[int, Storage]) -> None:
+    output = site[1].app("add", "camera", "--may", "read,write pictures/*")
+    secret = re.search(r"gws_\S+", output)
+    assert secret, output
     folders = [storage.gateway.state / "storage-files" for storage in site.values()]
     credentials = grpc.ssl_channel_credentials((folders[0] / "authority.pem").read_bytes())
     port = site[1].address.rpartition(":")[2]
@@ -57,18 +57,19 @@ def test_members_keep_each_others_chunks_over_tls(site: dict[int, Storage]) -> N
         stub, data = ObjectServiceStub(channel), b"picture" * 1000
 
         def upload() -> bool:
-            """Once both members have joined."""
+            """Try the upload, which succeeds once both members have joined."""
             try:
-                answers = stub.PutChunks(
+                responses = stub.PutChunks(
                     iter([PutChunksRequest(data=data)]), metadata=metadata, timeout=patience(10)
                 )
-                receipts = [answer.receipt for answer in answers]
+                receipts = [response.receipt for response in responses]
                 request = CommitRequest(
                     key="pictures/1", chunks=receipts, sha256=hashlib.sha256(data).digest()
                 )
                 stub.Commit(request, metadata=metadata, timeout=patience(10))
             except grpc.RpcError as error:
-                if error.code() is not grpc.StatusCode.UNAVAILABLE:  # type: ignore[attr-defined]  # every call has one
+                # every call has one
+                if error.code() is not grpc.StatusCode.UNAVAILABLE:  # type: ignore[attr-defined]
                     raise
                 return False
             return True

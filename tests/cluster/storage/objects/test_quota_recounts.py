@@ -1,4 +1,4 @@
-"""A quota refuses only on a fresh count, and refused commits do not fill the disk."""
+"""A quota rejects writes only after a fresh count, and rejected commits do not fill the disk."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def write_of(key: str, size: int, **fields: Any) -> m.WriteRequest:
     ("fields", "code"), [({"if_revision": 0}, Code.ABORTED), ({"sha256": bytes(32)}, Code.INVALID_ARGUMENT)]
 )
 @in_loop
-async def test_the_chunks_of_refused_commits_are_displaced(
+async def test_chunks_of_rejected_commits_are_evicted(
     tmp_path: Path, fields: dict[str, Any], code: grpc.StatusCode
 ) -> None:
     async with with_quota(tmp_path, CHUNK_BYTES + 100) as (member,):
@@ -48,18 +48,18 @@ async def test_the_chunks_of_refused_commits_are_displaced(
 
 
 @in_loop
-async def test_a_retried_conditional_commit_gets_its_first_answer(tmp_path: Path) -> None:
+async def test_retried_conditional_commit_gets_its_first_response(tmp_path: Path) -> None:
     async with with_quota(tmp_path, 1000) as (member,):
         fields = {"identity": await new_identity(member), "if_revision": 0}
         assert await member.upload("k", b"x", **fields) == await member.upload("k", b"x", **fields)
 
 
 @in_loop
-async def test_deletions_and_failed_writes_make_room_at_once(tmp_path: Path) -> None:
+async def test_deletions_and_failed_writes_free_quota_immediately(tmp_path: Path) -> None:
     async with with_quota(tmp_path, 1000) as (member,):
         storage = member.storage
         for _ in range(2):
-            await member.upload("k", os.urandom(999))  # so full that PutChunks is refused too
+            await member.upload("k", os.urandom(999))  # so full that PutChunks is rejected too
             await storage.Delete(m.DeleteRequest(key="k"))
         for key in "ab":
             assert (await refusal(storage.Write(write_of(key, 900, if_revision=1))))[0] is Code.ABORTED
@@ -92,7 +92,7 @@ async def test_a_recount_includes_writes_in_progress(tmp_path: Path, monkeypatch
 
 
 @in_loop
-async def test_a_recount_that_hangs_delays_a_refusal_only_briefly(
+async def test_hanging_recount_delays_a_rejection_only_briefly(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with with_quota(tmp_path, 1000) as (member,):

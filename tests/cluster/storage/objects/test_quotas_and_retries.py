@@ -1,4 +1,4 @@
-"""A quota bounds the disk, and a retried write gets its first answer."""
+"""A quota bounds disk usage, and a retried write gets its original response."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Code = grpc.StatusCode
 
 
 @in_loop
-async def test_a_refused_upload_leaves_nothing_and_spares_chunks_in_use(tmp_path: Path) -> None:
+async def test_rejected_upload_is_cleaned_up_except_for_chunks_in_use(tmp_path: Path) -> None:
     async with with_quota(tmp_path, 3 * CHUNK_BYTES // 2, count=2) as (first, second):
         content = os.urandom(CHUNK_BYTES)
         await first.upload("kept", content)
@@ -42,7 +42,7 @@ async def test_a_refused_upload_leaves_nothing_and_spares_chunks_in_use(tmp_path
 
 
 @in_loop
-async def test_abandoned_uploads_make_room_for_new_ones(tmp_path: Path) -> None:
+async def test_abandoned_uploads_are_evicted_for_new_ones(tmp_path: Path) -> None:
     async with with_quota(tmp_path, CHUNK_BYTES, count=2) as (first, second):
         content = os.urandom(CHUNK_BYTES - 100)
         await second.commit("elsewhere", content, await first.put([content]))  # `first` still tracks it
@@ -55,7 +55,7 @@ async def test_abandoned_uploads_make_room_for_new_ones(tmp_path: Path) -> None:
 
 
 @in_loop
-async def test_chunks_that_were_sent_twice_make_room_too(tmp_path: Path) -> None:
+async def test_chunks_sent_twice_are_evicted_too(tmp_path: Path) -> None:
     async with with_quota(tmp_path, CHUNK_BYTES, count=2) as (first, second):
         for _ in range(4):
             content = os.urandom(CHUNK_BYTES - 100)
@@ -68,7 +68,7 @@ async def test_chunks_that_were_sent_twice_make_room_too(tmp_path: Path) -> None
 
 @pytest.mark.parametrize(("versions", "accepted"), [(10, 2), (1, 4), (0, 4)])
 @in_loop
-async def test_older_versions_count(tmp_path: Path, versions: int, accepted: int) -> None:
+async def test_older_versions_count_towards_the_quota(tmp_path: Path, versions: int, accepted: int) -> None:
     async with with_quota(tmp_path, 2500, versions=versions) as (member,):
         for _ in range(accepted):
             await member.upload("k", os.urandom(1000))
@@ -78,7 +78,7 @@ async def test_older_versions_count(tmp_path: Path, versions: int, accepted: int
 
 
 @in_loop
-async def test_keys_and_labels_count_and_reading_and_deleting_go_on(tmp_path: Path) -> None:
+async def test_keys_and_labels_count_and_reads_and_deletes_still_work(tmp_path: Path) -> None:
     async with with_quota(tmp_path, 900) as (member,):
         storage, labels = member.storage, {"note": {"text": "x" * 900}}
         for write in ({"key": "k" * 901}, {"key": "k", "labels": labels}):
@@ -95,7 +95,7 @@ async def test_keys_and_labels_count_and_reading_and_deleting_go_on(tmp_path: Pa
 
 @pytest.mark.parametrize("fields", [{"lock_for": {"seconds": 60}}, {}], ids=["lock", "quota"])
 @in_loop
-async def test_a_retried_commit_gets_its_first_answer(tmp_path: Path, fields: dict[str, Any]) -> None:
+async def test_retried_commit_gets_its_first_response(tmp_path: Path, fields: dict[str, Any]) -> None:
     async with with_quota(tmp_path, 1500) as (member,):
         content, identity = os.urandom(1000), await new_identity(member)
         receipts = await member.put([content])
@@ -110,7 +110,7 @@ async def test_a_retried_commit_gets_its_first_answer(tmp_path: Path, fields: di
 
 
 @in_loop
-async def test_a_retried_write_is_not_refused_by_its_own_lock(tmp_path: Path) -> None:
+async def test_retried_write_is_not_rejected_by_its_own_lock(tmp_path: Path) -> None:
     async with members(tmp_path) as (member,):
         request = m.WriteRequest(write={"key": "k", "value": b"v"}, identity=await new_identity(member))
         first = await member.storage.Write(request)
@@ -122,16 +122,16 @@ async def test_a_retried_write_is_not_refused_by_its_own_lock(tmp_path: Path) ->
 
 
 @in_loop
-async def test_chunks_that_arrive_before_the_store_is_loaded(
+async def test_chunks_arriving_before_the_store_is_loaded_get_unavailable(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with members(tmp_path) as (member,):
         monkeypatch.setattr(member.objects._key, "_key", b"\0keys/not loaded yet")
         caplog.clear()
         for _ in range(3):
-            with pytest.raises(grpc.aio.AioRpcError) as refused:
+            with pytest.raises(grpc.aio.AioRpcError) as raised:
                 await member.channel.unary_unary(f"/{SERVICE}/Keep")(b"chunk")
-            assert refused.value.code() is Code.UNAVAILABLE
+            assert raised.value.code() is Code.UNAVAILABLE
         assert [record.exc_info for record in caplog.records if record.levelname != "DEBUG"] == [None]
 
 
@@ -144,19 +144,21 @@ async def test_usage_is_unknown_until_it_is_counted() -> None:
         return {"app": (3, 2_000_000, 1_000_000)}
 
     async def listed() -> tuple[str, ...]:
-        answer = await judge.access.administration.answer("GET", PATH, b"", "")
-        return _row(msgspec.json.decode(answer.body, type=list[ApplicationView])[0])[2:4]
+        response = await authorizer.access.administration.answer("GET", PATH, b"", "")
+        return _row(msgspec.json.decode(response.body, type=list[ApplicationView])[0])[2:4]
 
-    async with serving() as it:
-        judge = LoggedIn()
-        judge.access = ApplicationAccess(it.engine, it.copy, SystemClock(), audience="plant", count=count)
-        await Administrator.add(judge, "app", "read *")
-        running = asyncio.create_task(judge.access.run())
-        await until(lambda: judge.access.directory.find("app"))
+    async with serving() as rig:
+        authorizer = LoggedIn()
+        authorizer.access = ApplicationAccess(
+            rig.engine, rig.copy, SystemClock(), audience="plant", count=count
+        )
+        await Administrator.add(authorizer, "app", "read *")
+        running = asyncio.create_task(authorizer.access.run())
+        await until(lambda: authorizer.access.directory.find("app"))
         assert await listed() == ("unknown", "unknown")
         may_count.set()
-        await until(lambda: judge.access.status()[0].is_counted)
+        await until(lambda: authorizer.access.status()[0].is_counted)
         assert await listed() == ("3", "2.0 MB")
-        assert judge.access.status()[0].stored_bytes == 1_000_000, "as released, without keys and labels"
+        assert authorizer.access.status()[0].stored_bytes == 1_000_000, "as released, without keys and labels"
         running.cancel()
         await asyncio.wait([running])

@@ -14,12 +14,12 @@ CUTS = 10
 
 
 @pytest.mark.long
-def test_each_cut_repeats_one_chunk_at_most(tmp_path: Path) -> None:
+def test_each_cut_resends_at_most_one_chunk(tmp_path: Path) -> None:
     async def main() -> None:
         content = Content(1, (12 << 20) + 77)
-        places = [number * content.size // CUTS + 300_000 for number in range(CUTS)]
+        cut_offsets = [number * content.size // CUTS + 300_000 for number in range(CUTS)]
         async with members(tmp_path, 3) as (first, second, third):
-            async with CutLine(f"127.0.0.1:{first.port}", places).up() as line:
+            async with CutLine(f"127.0.0.1:{first.port}", cut_offsets).up() as line:
                 uploader = Uploader([line.address])
                 uploading = asyncio.create_task(uploader.upload("film", content))
                 await until(lambda: uploader.sent >= 5 or uploading.done())

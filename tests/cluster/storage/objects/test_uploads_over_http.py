@@ -1,4 +1,4 @@
-"""A small device uploads an object in MessagePack, with a library that knows nothing of the schema."""
+"""A small device uploads an object in MessagePack, using a library that does not know the schema."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.cluster.storage.local_judge import LocalJudge
 from tests.cluster.storage.objects.site import CHUNK_BYTES, Member, chunks_of, members
 
 CONTENT = random.Random(7).randbytes(2 * CHUNK_BYTES + 5)
-HEAD = bytes.fromhex("81 01 C6 00 10 00 00")  # as docs/storage.md says
+HEAD = bytes.fromhex("81 01 C6 00 10 00 00")  # as documented in docs/storage.md
 
 
 class Device:
@@ -31,36 +31,36 @@ class Device:
         self.client = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://gateway")
 
     async def ask(self, method: str, body: Any) -> tuple[int, Any]:
-        """Status, and the first message of the answer."""
-        answer = await self.client.post(f"/v1/ObjectService/{method}", content=body)
+        """Post a request and return the status code and the first message of the response."""
+        response = await self.client.post(f"/v1/ObjectService/{method}", content=body)
         unpacker = msgpack.Unpacker(strict_map_key=False)
-        unpacker.feed(answer.content)
-        return answer.status_code, next(unpacker)
+        unpacker.feed(response.content)
+        return response.status_code, next(unpacker)
 
 
 @in_loop
-async def test_an_object_goes_in_by_chunks_and_is_the_same_over_grpc(tmp_path: Path) -> None:
+async def test_object_uploaded_in_chunks_is_identical_over_grpc(tmp_path: Path) -> None:
     async with members(tmp_path) as (member,):
         device, receipts = Device(member), []
         for chunk in chunks_of(CONTENT):
 
             async def body(data: bytes = chunk) -> AsyncIterator[bytes]:
                 yield HEAD if len(data) == CHUNK_BYTES else b"\x81\x01\xc4" + bytes([len(data)])
-                for at in range(0, len(data), 4096):  # all the memory that it has
+                for at in range(0, len(data), 4096):  # the device has only 4 KiB of buffer
                     yield data[at : at + 4096]
 
-            status, answer = await device.ask("PutChunks", body())
+            status, response = await device.ask("PutChunks", body())
             assert status == 200
-            receipts.append(answer[1])
-        wish = {1: "film", 2: receipts, 3: hashlib.sha256(CONTENT).digest()}
-        status, answer = await device.ask("Commit", msgpack.packb(wish))
-        assert (status, msgpack.unpackb(answer[1][3].data, strict_map_key=False)[2]) == (200, len(CONTENT))
+            receipts.append(response[1])
+        request = {1: "film", 2: receipts, 3: hashlib.sha256(CONTENT).digest()}
+        status, response = await device.ask("Commit", msgpack.packb(request))
+        assert (status, msgpack.unpackb(response[1][3].data, strict_map_key=False)[2]) == (200, len(CONTENT))
         assert (await member.download("film"))[1] == CONTENT
 
-        sent = await member.put([b"over gRPC"])  # and the other way round
+        sent = await member.put([b"over gRPC"])  # receipts from gRPC also work over HTTP
         mixed = [{1: sent[0].sha256, 2: sent[0].size, 3: _time(sent[0]), 4: sent[0].signature}]
-        wish = {1: "note", 2: mixed, 3: hashlib.sha256(b"over gRPC").digest()}
-        assert (await device.ask("Commit", msgpack.packb(wish)))[0] == 200
+        request = {1: "note", 2: mixed, 3: hashlib.sha256(b"over gRPC").digest()}
+        assert (await device.ask("Commit", msgpack.packb(request)))[0] == 200
 
 
 def _time(receipt: ChunkReceipt) -> dict[int, int]:
@@ -68,21 +68,21 @@ def _time(receipt: ChunkReceipt) -> dict[int, int]:
 
 
 @in_loop
-async def test_it_is_refused_as_over_grpc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_errors_match_those_of_grpc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with members(tmp_path) as (member,):
         device = Device(member)
-        status, refused = await device.ask("PutChunks", msgpack.packb({1: bytes(CHUNK_BYTES + 1)}))
-        assert (status, refused[2][2], refused[2][4]) == (400, "data", f"1 to {CHUNK_BYTES}")
-        status, refused = await device.ask("PutChunks", msgpack.packb({}))
-        assert (status, refused[2][2]) == (400, "data")
-        _, answer = await device.ask("PutChunks", msgpack.packb({1: b"x"}))
-        wish = {1: "film", 2: [answer[1]], 3: bytes(32)}
-        status, refused = await device.ask("Commit", msgpack.packb(wish))
-        assert (status, refused[2][2]) == (400, "sha256")
+        status, error = await device.ask("PutChunks", msgpack.packb({1: bytes(CHUNK_BYTES + 1)}))
+        assert (status, error[2][2], error[2][4]) == (400, "data", f"1 to {CHUNK_BYTES}")
+        status, error = await device.ask("PutChunks", msgpack.packb({}))
+        assert (status, error[2][2]) == (400, "data")
+        _, response = await device.ask("PutChunks", msgpack.packb({1: b"x"}))
+        request = {1: "film", 2: [response[1]], 3: bytes(32)}
+        status, error = await device.ask("Commit", msgpack.packb(request))
+        assert (status, error[2][2]) == (400, "sha256")
 
         def full(*_: object) -> None:
             raise StorageFull("no room")
 
         monkeypatch.setattr("gateway.cluster.storage.objects.chunk_files.check_room", full)
-        status, refused = await device.ask("PutChunks", msgpack.packb({1: b"y"}))
-        assert (status, refused[2][1]) == (429, REASON_FULL)
+        status, error = await device.ask("PutChunks", msgpack.packb({1: b"y"}))
+        assert (status, error[2][1]) == (429, REASON_FULL)

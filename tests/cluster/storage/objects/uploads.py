@@ -1,4 +1,4 @@
-"""A client that uploads through connections that are cut, and goes on with the receipts it has."""
+"""An upload client that resumes with its receipts, and a proxy that cuts its connections."""
 
 from __future__ import annotations
 
@@ -20,14 +20,15 @@ from gateway.cluster.storage.generated.object_service_pb2 import (
 from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
 
 Metadata = tuple[tuple[str, str], ...]
-OPTIONS = (("grpc.use_local_subchannel_pool", 1),)  # no connection has to wait for an earlier one's backoff
+# so that a new connection does not inherit an earlier one's backoff
+OPTIONS = (("grpc.use_local_subchannel_pool", 1),)
 
 
 class CutLine:
-    """Passes bytes on to a server, and cuts everything each time that so many have passed."""
+    """A TCP proxy that cuts all connections whenever its byte count reaches one of the given offsets."""
 
     def __init__(self, address: str, places: Sequence[int]) -> None:
-        """`places`: after how many bytes of all."""
+        """Create a proxy to `address`. `places` are the total byte counts at which it cuts."""
         self._host, self._port = address.rsplit(":", 1)
         self._places = sorted(places)
         self._passed = 0
@@ -74,7 +75,7 @@ class CutLine:
 
 
 class Content:
-    """So many bytes that nobody has to keep."""
+    """Seeded random content of `size` bytes, generated chunk by chunk."""
 
     def __init__(self, seed: int, size: int) -> None:
         self.size = size
@@ -86,17 +87,17 @@ class Content:
         return random.Random(self._seed * 100_000 + number).randbytes(rest)
 
     def digest(self) -> bytes:
-        whole = hashlib.sha256()
+        hasher = hashlib.sha256()
         for number in range(self.count):
-            whole.update(self.chunk(number))
-        return whole.digest()
+            hasher.update(self.chunk(number))
+        return hasher.digest()
 
 
 class Uploader:
-    """`sent`: how many chunks it has sent whole, repeated ones too."""
+    """A resuming uploader. `sent` counts completely sent chunks, including resent ones."""
 
     def __init__(self, addresses: Sequence[str], metadata: Callable[[], Metadata] = tuple) -> None:
-        """`metadata()`: with the token that holds now."""
+        """Create an uploader. `metadata()` returns call metadata with a currently valid token."""
         self._metadata = metadata
         self.addresses = list(addresses)
         self.sent = 0
@@ -130,20 +131,20 @@ class Uploader:
         while len(receipts) < content.count:
             await call.write(PutChunksRequest(data=content.chunk(len(receipts))))
             self.sent += 1
-            answer = await call.read()
-            if answer is grpc.aio.EOF:
+            response = await call.read()
+            if response is grpc.aio.EOF:
                 self.failures.append(str(await call.details()))
                 return
-            receipts.append(answer.receipt)
+            receipts.append(response.receipt)
         await call.done_writing()
 
 
 async def digest_at(address: str, key: str, metadata: Metadata = ()) -> bytes:
-    """SHA-256 of what a member gives back."""
-    whole = hashlib.sha256()
+    """Download an object from a member and return its SHA-256."""
+    hasher = hashlib.sha256()
     async with grpc.aio.insecure_channel(address, options=OPTIONS) as channel:
         request = DownloadRequest()
         request.address.key = key
         async for part in ObjectServiceStub(channel).Download(request, metadata=metadata):
-            whole.update(part.data)
-    return whole.digest()
+            hasher.update(part.data)
+    return hasher.digest()

@@ -1,4 +1,4 @@
-"""What several sites do under everything that fails, over as many seeds as time allows."""
+"""Multi-site fault simulations, for running as many seeds as time allows."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from tests.cluster.storage.sites.changes_trial import try_seed
 
 
 def _changes(seed: int) -> str | None:
-    found = try_seed(seed)
-    return None if found is None else found[0]
+    failure = try_seed(seed)
+    return None if failure is None else failure[0]
 
 
 def _agreement(seed: int) -> str | None:
-    """Seeds take the four kinds of rule in turn."""
+    """Run one agreement simulation. Seeds cycle through the four kinds of rule."""
     trials = (
         both_or_neither.simulate, both_or_neither.simulate_steps, waiting.simulate, leading.simulate
     )  # fmt: skip
-    trial = trials[seed % len(trials)]
+    simulate = trials[seed % len(trials)]
     try:
-        trial(seed)
-    except Exception as error:  # noqa: BLE001 - whatever it is, the seed tells it again
-        return f"seed {seed}, {trial.__module__}.{trial.__name__}: {error!r}"
+        simulate(seed)
+    except Exception as error:  # noqa: BLE001 - the seed reproduces any error
+        return f"seed {seed}, {simulate.__module__}.{simulate.__name__}: {error!r}"
     return None
 
 
@@ -38,12 +38,12 @@ TRIALS: Final[Mapping[str, Callable[[int], str | None]]] = {
 
 
 def prepare() -> None:
-    """A process for many seeds."""
-    logging.disable()  # sites warn of what trials do to them
+    """Prepare a worker process for running many seeds."""
+    logging.disable()  # sites log warnings about the injected faults
     gc.freeze()
     gc.set_threshold(50_000)
 
 
 def try_sites(seed: int, *, trial: str) -> str | None:
-    """What was violated; None where all laws hold."""
+    """Run one seed and return the violation, or None if all invariants hold."""
     return TRIALS[trial](seed)

@@ -1,4 +1,4 @@
-"""Play changes between simulated sites and evaluate their policies."""
+"""Run change replication between simulated sites, and read their policy decisions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ TWO = ("north", "south")
 
 
 class ChunkShelf:
-    """Chunks of one site."""
+    """The in-memory chunk store of one site."""
 
     def __init__(self):
         self.chunks = {}
@@ -33,8 +33,8 @@ def play(rules, story, *, seed=1, names=TWO, shelves=None, send_policy=None, **o
     def make_parts(site):
         chunks = None if shelves is None else shelves[site.own]
         name = f"run {next(runs)}"
-        known = {"clock": site.clock, "chunks": chunks, "send_policy": send_policy}
-        return [Changes(site.store, site, rules, run=name, **known, **other)]
+        options = {"clock": site.clock, "chunks": chunks, "send_policy": send_policy}
+        return [Changes(site.store, site, rules, run=name, **options, **other)]
 
     async def main():
         async with Plant(seed, make_parts, names=names) as plant:
@@ -48,7 +48,7 @@ AT = ["north", "south"]
 
 
 def verdicts(explained, site="south"):
-    for one in explained["sites"]:
-        if one["site"] == site:
-            return {verdict["policy"]: verdict for verdict in one["decision"]["verdicts"]}
+    for entry in explained["sites"]:
+        if entry["site"] == site:
+            return {verdict["policy"]: verdict for verdict in entry["decision"]["verdicts"]}
     raise AssertionError(site)

@@ -1,4 +1,4 @@
-"""Three sites, whose lines, clocks, agents and stores fail as a seed decides, and laws that always hold.
+"""Seeded simulation of three sites with failing links, clocks, agents and stores, checked by invariants.
 
 .venv/bin/python -m tests.cluster.storage.sites.changes_trial 1000 [FIRST]
 """
@@ -47,33 +47,39 @@ def rule(match, at=SITES, **other):
 
 @cache
 def rules():
-    found = []
+    site_rules = []
     for prefix, at in PLACES.items():
         name = prefix.decode()
         priority = {"urgent/": "urgent", "set/": "bulk"}.get(name, "normal")
-        both = WAYS.get(prefix, name[:-1])
+        merge = WAYS.get(prefix, name[:-1])
         always_at = ["north"] if prefix == SPARE else []
-        found.append(rule(f"{name}*", at, both_changed=both, priority=priority, always_at=always_at))
-    return found
+        site_rules.append(rule(f"{name}*", at, both_changed=merge, priority=priority, always_at=always_at))
+    return site_rules
 
 
 class SmallBatches:
-    """Policies by which one change goes at a time: what belongs together goes beyond."""
+    """A send policy with batches of one change, which atomic groups must exceed."""
 
     def sending(self, _backlog):
         return Sending(batch=1)
 
     def sent(self, _backlog, **_):
-        """It is all the same."""
+        """Ignore the result."""
 
 
 def make_parts(site):
     name = f"{site.own}-{site.plant.chance.random()}"
     send_policy = SmallBatches() if site.plant.seed % 2 else None
-    kept = 0 if site.plant.seed % 3 else 10_000
+    removals_kept = 0 if site.plant.seed % 3 else 10_000
     return [
         Changes(
-            site.store, site, rules(), clock=site.clock, run=name, send_policy=send_policy, removals_kept=kept
+            site.store,
+            site,
+            rules(),
+            clock=site.clock,
+            run=name,
+            send_policy=send_policy,
+            removals_kept=removals_kept,
         )
     ]
 
@@ -83,27 +89,27 @@ def is_given_up(site):
 
 
 class Violation(AssertionError):
-    """Of a law."""
+    """An invariant does not hold."""
 
 
 class Trial:
-    """One seed."""
+    """The simulation of one seed."""
 
     def __init__(self, seed, *, steps=40):
         self.chance = random.Random(f"changes {seed}")
         self.seed = seed
         self.steps = steps
         self.writes = 0
-        self.replaced = {}  # by key, what each value that was written replaced
-        self.loose = set()  # keys of which a restored site may have lost something
+        self.replaced = {}  # by key: the values that each written value replaced
+        self.loose = set()  # keys whose writes a restored site may have lost
         self.totals = {}
         self.is_restored = False
         self.backups = {}
         self.audited = {}
         self.events = []
 
-    def note(self, *what):
-        self.events.append((round(asyncio.get_running_loop().time(), 2), *what))
+    def note(self, *event):
+        self.events.append((round(asyncio.get_running_loop().time(), 2), *event))
 
     async def play(self):
         async with Plant(self.seed, make_parts) as plant:
@@ -124,7 +130,7 @@ class Trial:
             await self.settle("after all was decided", is_equal=True)
             await self.recorder.check()
 
-    # What people do
+    # Client operations
 
     async def write(self):
         site = self.plant[self.chance.choice(SITES)]
@@ -146,7 +152,7 @@ class Trial:
         try:
             outcome = await self.change(site, Transaction((check,), (operation,)))
         except GatewayError:
-            if prefix == SPARE and is_given_up(site):  # just now
+            if prefix == SPARE and is_given_up(site):  # the copy was dropped just now
                 return
             raise
         if outcome.is_done:
@@ -157,13 +163,13 @@ class Trial:
                 self.totals[key] = self.totals.get(key, 0) + step
 
     async def change(self, site, transaction):
-        """Write at once and without a lost answer, and record it."""
+        """Write immediately, without simulated loss, and record the write."""
         return await self.recorder.write(site.own, partial(StoreEngine.change, site.engine), transaction)
 
-    async def wish(self, site, what):
-        """As programs do that need the copy, and the policy that finds it needless."""
-        await StoreEngine.change(site.engine, Put(what + SPARE, b""))
-        self.note(site.own, what)
+    async def wish(self, site, marker):
+        """Mark the spare copy as wanted, as a client would, or as needless, as the policy would."""
+        await StoreEngine.change(site.engine, Put(marker + SPARE, b""))
+        self.note(site.own, marker)
 
     def value(self, prefix, key, before):
         number = self.writes
@@ -172,11 +178,11 @@ class Trial:
         if before is not None and self.chance.random() < 0.2:
             return None
         if prefix == b"set/":
-            found = json.loads(before or b"[]")
-            return json.dumps([*found[-3:], number]).encode()
+            current = json.loads(before or b"[]")
+            return json.dumps([*current[-3:], number]).encode()
         if prefix == b"fields/":
-            found = json.loads(before or b"{}")
-            return json.dumps({**found, self.chance.choice("abc"): number}).encode()
+            current = json.loads(before or b"{}")
+            return json.dumps({**current, self.chance.choice("abc"): number}).encode()
         return b"%s %d" % (key, number)
 
     async def write_pair(self, site):
@@ -188,12 +194,12 @@ class Trial:
         await self.change(site, Transaction((), tuple(operations)))
         self.note(site.own, "writes", keys, None if is_removal else value)
 
-    # What fails
+    # Faults
 
     async def fail(self):
         plant, chance = self.plant, self.chance
         site = plant[chance.choice(SITES)]
-        what = chance.choice(
+        fault = chance.choice(
             (
                 "cut",
                 "cut",
@@ -213,34 +219,34 @@ class Trial:
                 "needless",
             )
         )
-        self.note(site.own, what)
-        self.is_restored |= what == "restore" and site.own in self.backups
-        if what in {"cut", "one way"}:
-            plant.cut(*chance.sample(SITES, 2), one_way=what == "one way")
-        elif what == "heal":
+        self.note(site.own, fault)
+        self.is_restored |= fault == "restore" and site.own in self.backups
+        if fault in {"cut", "one way"}:
+            plant.cut(*chance.sample(SITES, 2), one_way=fault == "one way")
+        elif fault == "heal":
             plant.heal()
-        elif what == "needless":
+        elif fault == "needless":
             await self.wish(site, NEEDLESS)
-        elif what == "loss":
+        elif fault == "loss":
             plant.loss = chance.choice((0.1, 0.4))
-        elif what == "store":
+        elif fault == "store":
             site.engine.loss = chance.choice((0.1, 0.5))
-        elif what == "crash":
+        elif fault == "crash":
             await site.crash()
             await asyncio.sleep(chance.choice((0, 5)))
             await site.start()
-        elif what == "away":  # for months, by the clocks of all
+        elif fault == "away":  # for months, by all clocks
             await site.crash()
-            for one in plant.sites.values():
-                one.clock.off_ns += 90 * DAY_NS
+            for other in plant.sites.values():
+                other.clock.off_ns += 90 * DAY_NS
             await asyncio.sleep(5)
             await site.start()
-        elif what == "jump":
+        elif fault == "jump":
             site.clock.off_ns += chance.choice((-600, 600)) * 10**9
-        elif what == "clock":
+        elif fault == "clock":
             site.clock.drift = chance.uniform(-1e-4, 1e-4)
             site.clock.off_ns += chance.randrange(-(10**9), 10**9)
-        elif what == "backup":
+        elif fault == "backup":
             self.backups[site.own] = (
                 site.engine.store.encode(),
                 {key: set(values) for key, values in self.replaced.items()},
@@ -248,9 +254,9 @@ class Trial:
             )
         elif site.own in self.backups:
             await site.crash()
-            data, known, since_s = self.backups[site.own]
+            data, backed_up, since_s = self.backups[site.own]
             self.loose |= {
-                key for key, values in self.replaced.items() if set(values) != known.get(key, set())
+                key for key, values in self.replaced.items() if set(values) != backed_up.get(key, set())
             }
             if site.own == "north":  # it may have had the only copy
                 self.loose |= {key for key in self.replaced if key.startswith(SPARE)}
@@ -267,10 +273,10 @@ class Trial:
                 await site.start()
             await self.wish(site, WANTED)
 
-    # Laws
+    # Invariants
 
     def audit(self):
-        """Each revision of each store since the last look."""
+        """Check every revision of every store since the previous check."""
         for site in self.plant.sites.values():
             store = site.engine.store
             changes = store.changes_after(self.audited.get(site.own, store.oldest - 1))
@@ -294,22 +300,22 @@ class Trial:
         return {key: item.value for key, item in site.engine.store.range(b"\x01", b"", limit=1000)}
 
     def differences(self):
-        held = {name: self.shown(site) for name, site in self.plant.sites.items()}
-        found = []
+        contents = {name: self.shown(site) for name, site in self.plant.sites.items()}
+        differing = []
         for prefix, at in PLACES.items():
-            keys = sorted({key for name in at for key in held[name] if key.startswith(prefix)})
-            found += [
-                (key, {name: held[name].get(key) for name in at})
+            keys = sorted({key for name in at for key in contents[name] if key.startswith(prefix)})
+            differing += [
+                (key, {name: contents[name].get(key) for name in at})
                 for key in keys
-                if len({held[name].get(key) for name in at}) > 1
+                if len({contents[name].get(key) for name in at}) > 1
             ]
-        return found
+        return differing
 
     def open_conflicts(self):
         return {key for site in self.plant.sites.values() for key in site.parts[0]._keeper.table.conflicts}
 
-    async def settle(self, when, *, is_equal=False):
-        """Wait until all sites have the same."""
+    async def settle(self, phase, *, is_equal=False):
+        """Wait until all sites converge."""
         for _ in range(60):
             await asyncio.sleep(10)
             for site in self.plant.sites.values():
@@ -317,14 +323,14 @@ class Trial:
                     raise Violation(f"{site.own}: {site.failures[0]!r}") from site.failures[0]
             self.audit()
             waiting = set() if is_equal else self.open_conflicts()
-            differences = [one for one in self.differences() if one[0] not in waiting]
+            differences = [difference for difference in self.differences() if difference[0] not in waiting]
             differences += [site.own for site in self.plant.sites.values() if is_given_up(site)]
             if not differences and not (is_equal and self.open_conflicts()):
                 return
-        raise Violation(f"{when}: {differences or self.open_conflicts()}")
+        raise Violation(f"{phase}: {differences or self.open_conflicts()}")
 
     def check_nothing_lost(self):
-        """What nobody has replaced who had seen it is there, or waits for a decision."""
+        """Check that every value that was not knowingly replaced is still stored at some site."""
         for key, written in self.replaced.items():
             if key in self.loose:
                 continue
@@ -335,17 +341,17 @@ class Trial:
                     raise Violation(f"{key} is {value}, and not {self.totals[key]}")
             if WAYS.get(prefix, prefix[:-1].decode()) != "ask":
                 continue
-            gone = {old for olds in written.values() for old in olds}
+            overwritten = {old for olds in written.values() for old in olds}
             for value in written:
-                if isinstance(value, str) or value in gone:
+                if isinstance(value, str) or value in overwritten:
                     continue
                 if not any(self.shown(site).get(key) == value for site in self.plant.sites.values()):
                     raise Violation(f"{value} of {key} is lost: {self.differences()}")
 
     async def decide(self):
         for site in self.plant.sites.values():
-            answer = site.parts[0].answers["conflicts"]
-            for conflict in json.loads((await answer("GET", b"", "test")).body):
+            handler = site.parts[0].answers["conflicts"]
+            for conflict in json.loads((await handler("GET", b"", "test")).body):
                 choices = conflict["choices"] or [
                     choice for field in conflict["fields"] for choice in (field["winner"], *field["losers"])
                 ]
@@ -353,16 +359,16 @@ class Trial:
                     raise Violation(f"{site.own} has a stuck key: {conflict}")
                 choice = self.chance.choice(choices)["site"]
                 body = json.dumps({"key": conflict["key"], "site": choice}).encode()
-                told = await answer("POST", body, "test")
-                self.note("decided", conflict["key"], choice, told.fault)
+                response = await handler("POST", body, "test")
+                self.note("decided", conflict["key"], choice, response.fault)
             await asyncio.sleep(30)
 
 
 def try_seed(seed: int) -> tuple[str, list[object]] | None:
-    """What was violated, with all that happened; nothing where all laws hold."""
-    trial = Trial(seed)
+    """Run one seed. Return the violation and the event log, or None if all invariants hold."""
+    simulation = Trial(seed)
     try:
-        run(trial.play())
+        run(simulation.play())
     except (Violation, GatewayError, AssertionError) as error:
-        return f"seed {seed}: {error!r}", trial.events
+        return f"seed {seed}: {error!r}", simulation.events
     return None

@@ -1,6 +1,6 @@
-"""One run of a combination: whole agents in virtual time, with a seeded workload and line faults.
+"""Simulation of one combination: complete agents in virtual time, with a seeded workload and link faults.
 
-.venv/bin/python -m tests.cluster.storage.sites.combination_trial SEED    prints all that happened
+To print the event log: `.venv/bin/python -m tests.cluster.storage.sites.combination_trial SEED`
 """
 
 from __future__ import annotations
@@ -46,15 +46,15 @@ from tests.cluster.storage.sites.recording import Recorder, ask, now_s
 from tests.virtual_time import run
 
 DAY_NS: Final = 86_400 * 10**9
-TAKE_OVER_S: Final = 40.0  # enough for an automatic take-over
-SETTLE_S: Final = 300.0  # how long sites may take to agree once the lines are back
-PROBE_S: Final = 10.0  # how long a key may take on healthy lines
+TAKE_OVER_S: Final = 40.0  # enough for an automatic failover
+SETTLE_S: Final = 300.0  # time allowed for convergence once the links are restored
+PROBE_S: Final = 10.0  # time allowed for a key to replicate over healthy links
 
 
 def agent_of(site: PlantSite, section: SitesSection) -> Sequence[Part]:
     """Return all parts of an agent with that configuration."""
     assert site.store is not None
-    objects: Any = SimpleNamespace(replicas=site.contents)  # all that agents use of `ObjectStorage`
+    objects: Any = SimpleNamespace(replicas=site.contents)  # the only part of `ObjectStorage` that agents use
     return parts_of(AgentPorts(section, site, site.store, site.clock, objects, files=site.contents))
 
 
@@ -63,7 +63,7 @@ def _value_of(choice: Mapping[str, Any]) -> bytes | None:
 
 
 class Trial:
-    """`play` it in virtual time."""
+    """The simulation of one combination and seed. Run `play` in virtual time."""
 
     def __init__(self, combination: Combination, seed: int) -> None:
         self.combination: Final = combination
@@ -85,20 +85,20 @@ class Trial:
         self.recorder.rules[site] = self.sections[site].rules
 
     def parts(self, site: PlantSite) -> Sequence[Part]:
-        """Return the whole agent of a site, as it ships."""
+        """Return the complete production agent of a site."""
         return agent_of(site, self.sections[site.own])
 
     def engine(self, site: PlantSite) -> Engine:
-        """Return the store of a site as programs write to it."""
+        """Return the engine through which clients write to a site's store."""
         rules = self.sections[site.own].rules
         return programs_engine(site.engine, site.copy, rules, site.own, clock=site.clock, new_name=self.token)
 
     def token(self, size: int = 8) -> str:
-        """Stand in for `secrets.token_hex`, so that the seed decides everything."""
+        """Replace `secrets.token_hex`, so that the run is reproducible from its seed."""
         return self.plant.chance.randbytes(size).hex()
 
     async def play(self) -> None:
-        """Raise `Violation` if an invariant does not hold, or if an agent fails."""
+        """Run the simulation. Raises `Violation` if an invariant does not hold or an agent fails."""
         combination = self.combination
         is_changed = combination.event is Event.RULE_CHANGE
         rules = self._earlier_rules() if is_changed else [combination.rule_text()]
@@ -117,10 +117,12 @@ class Trial:
             await self._settle()
             await self.recorder.check()
 
-    # Programs
+    # Client operations
 
     async def _work(self, count: int, *, faults: float = 0.0) -> None:
-        """Begin some writes and deletions at random sites; before each, a line may fail."""
+        """Start writes and deletions at random sites, injecting a fault before each with probability
+        `faults`.
+        """
         chance = self.chance
         for _ in range(count):
             if chance.random() < faults:
@@ -216,7 +218,7 @@ class Trial:
         self._note(f"{site.own} loses its disk")
         site.engine.store, site.contents.chunks, site.contents.files = Store.decode(store), chunks, files
         self.recorder.note_loss(site.own, since_s=since_s)
-        if self.chance.random() < 0.5:  # otherwise it is back before anybody takes over
+        if self.chance.random() < 0.5:  # otherwise it returns before a failover
             await self._go_on_without(site)
         self._note(f"{site.own} starts")
         await site.start()
@@ -227,8 +229,8 @@ class Trial:
             self.plant.cut(site.own, other)
         await self._work(4)
         await self._go_on_without(site)
-        for each in self.plant.sites.values():  # months pass, by all clocks
-            each.clock.off_ns += 90 * DAY_NS
+        for other_site in self.plant.sites.values():  # months pass, by all clocks
+            other_site.clock.off_ns += 90 * DAY_NS
         await self._work(3)
         self._note("the lines are back")
         self.plant.heal()
@@ -260,7 +262,7 @@ class Trial:
             self._note(f"{name} starts with the new rule")
             await self.plant[name].start()
 
-    # The end
+    # Recovery and final checks
 
     async def _recover(self) -> None:
         self._note("everything works again")
@@ -273,7 +275,7 @@ class Trial:
                 raise result
 
     async def _settle(self) -> None:
-        """Wait until the sites agree and stay so, and decide what the manual leaves to a person."""
+        """Wait until the sites converge and stay so, making the decisions that are left to an operator."""
         until_s, calm = now_s() + SETTLE_S, 0
         while calm < 2 and now_s() < until_s:
             await asyncio.sleep(3)
@@ -287,7 +289,7 @@ class Trial:
             calm = 0 if is_busy else calm + 1
 
     async def _decide(self) -> bool:
-        """Resolve the conflicts of one site, and settle old promises. Return whether any is open."""
+        """Resolve the conflicts of one site and drop stale promises. Return whether any were open."""
         is_open = False
         for site in self.plant.sites.values():
             for promise in (await ask(site, "promises") or {}).get("promises", ()):
@@ -313,7 +315,7 @@ class Trial:
         return is_open
 
     async def _probe(self) -> None:
-        """Make one key of the rule impossible to apply, and see another one arrive all the same."""
+        """Make one key impossible to apply, and record whether another key still replicates."""
         writer = await self._find_writer()
         others = [name for name in self._rule.at if name != writer.own]
         if not others:
@@ -343,7 +345,7 @@ class Trial:
     async def _find_writer(self) -> PlantSite:
         """Return the leading site, or north, once a write there reaches all sites of the rule."""
         until_s, attempt = now_s() + SETTLE_S, 0
-        kind = Kind.KEY if self._rule.all_or_none else self.combination.kind  # it may refuse objects
+        kind = Kind.KEY if self._rule.all_or_none else self.combination.kind  # all_or_none may reject objects
         while now_s() < until_s:
             leads = (await ask(self.plant["south"], "leads") or {}).get("leads")
             site, attempt = self.plant[leads[0]["site"] if leads else "north"], attempt + 1
@@ -357,7 +359,7 @@ class Trial:
         raise Violation(f"no write is confirmed and arrives, {SETTLE_S:g} s after the last fault")
 
     def story(self) -> list[str]:
-        """Return all that happened, in order."""
+        """Return the chronological event log."""
         history = self.recorder.history
         lines = [*self.events, *((write.began_s, f"{write} {write.label}") for write in history.writes)]
         lines += [
@@ -367,19 +369,19 @@ class Trial:
         return [f"{at_s:8.2f} {text}" for at_s, text in sorted(lines, key=lambda line: line[0])]
 
 
-def play(trial: Trial) -> int:
-    """Run a trial, and return how many writes were confirmed. Raises `Violation`."""
-    with mock.patch("secrets.token_hex", trial.token):
-        run(trial.play())
-    return sum(write.result is Result.CONFIRMED for write in trial.recorder.history.writes)
+def play(simulation: Trial) -> int:
+    """Run a simulation and return the number of confirmed writes. Raises `Violation`."""
+    with mock.patch("secrets.token_hex", simulation.token):
+        run(simulation.play())
+    return sum(write.result is Result.CONFIRMED for write in simulation.recorder.history.writes)
 
 
 def try_seed(seed: int) -> str | None:
-    """Return what the run of a seed violated, or None."""
+    """Run one seed and return the violation, or None."""
     combination = combination_of(seed)
     try:
         play(Trial(combination, seed))
-    except Exception as error:  # noqa: BLE001 - reported with the seed that repeats it
+    except Exception as error:  # noqa: BLE001 - reported with its seed
         return f"seed {seed}, {combination}: {error!r}"
     return None
 

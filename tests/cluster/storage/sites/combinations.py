@@ -23,7 +23,7 @@ _LEAD: Final = {"lead": "north"}
 _AUTOMATIC: Final = {"lead": "north", "take_over": "automatic", "witness": WITNESS}
 _KEEP: Final = {"keep": "3650d"}
 
-# Some of these are refused today. They join the simulation as soon as the validation accepts them.
+# Some of these are currently rejected. They join the simulation as soon as validation accepts them.
 RULES: Final[Mapping[str, Mapping[str, Any]]] = {
     "later": {},
     "wait": _WAIT,
@@ -48,7 +48,7 @@ MERGES: Final = ("ask", "south", "newest", "fields", "sum", "set")
 
 
 class Kind(enum.StrEnum):
-    """What programs write."""
+    """The kind of value that clients write."""
 
     KEY = "key"
     FILE = "file"
@@ -56,7 +56,7 @@ class Kind(enum.StrEnum):
 
 
 class Event(enum.StrEnum):
-    """What happens to one site in the middle of a run."""
+    """The event that hits one site in the middle of a run."""
 
     REPLACEMENT = "replacement"  # by an empty gateway
     RESTORE = "restore"  # from a backup
@@ -72,14 +72,14 @@ class Combination(NamedTuple):
     merge: str
     event: Event
     place: str  # the site of the event
-    count: int  # sites with a copy; a witness comes in addition
+    count: int  # number of sites with a copy, not counting a witness
 
     def __str__(self) -> str:
         return "/".join(map(str, self))
 
     @property
     def holders(self) -> Sequence[str]:
-        """The sites at which programs write."""
+        """The sites at which clients write."""
         return SITES[: self.count]
 
     @property
@@ -88,34 +88,38 @@ class Combination(NamedTuple):
         return (*self.holders, WITNESS) if "witness" in RULES[self.rule] else self.holders
 
     def rule_text(self, name: str | None = None) -> dict[str, Any]:
-        """Return its rule, or another one of `RULES`, as a user writes it."""
+        """Return the configuration of this combination's rule, or of the rule `name` in `RULES`."""
         shared = {"match": MATCH, "at": list(self.holders), "both_changed": self.merge}
         return {**shared, **RULES[name or self.rule]}
 
 
-def section_of(own: str, sites: Sequence[str], rules: Sequence[Mapping[str, Any]]) -> SitesSection:
-    """Return the section `sites` of one site."""
-    others = {name: {"lines": {"line": {"addresses": [name]}}} for name in sites if name != own}
+def section_of(own_site: str, sites: Sequence[str], rules: Sequence[Mapping[str, Any]]) -> SitesSection:
+    """Return the `sites` section of one site."""
+    others = {name: {"lines": {"line": {"addresses": [name]}}} for name in sites if name != own_site}
     files = {"ca": "sites.pem", "cert": "site.pem", "key_file": "site.key"}
     return SitesSection.model_validate({**files, "others": others, "rules": rules})
 
 
 @cache
 def refusal_of(rule: str, merge: str, count: int) -> str:
-    """Return why the real validation refuses this rule at any site; empty if it accepts it."""
+    """Return why validation rejects this rule at some site, or an empty string if all accept it."""
     example = Combination(rule, Kind.KEY, merge, Event.OUTAGE, SITES[0], count)
-    for own in example.sites:
-        for problem in section_of(own, example.sites, [example.rule_text()]).problems_at(own):
+    for own_site in example.sites:
+        for problem in section_of(own_site, example.sites, [example.rule_text()]).problems_at(own_site):
             return f"found {problem.found}, expected {problem.expected}"
     return ""
 
 
 @cache
 def combinations() -> Sequence[Combination]:
-    """Return all that are valid, shuffled in a fixed way, so that a few seeds vary in every respect."""
+    """Return all valid combinations, shuffled deterministically so that a few seeds vary in every respect."""
     product = itertools.product(RULES, Kind, MERGES, Event, SITES[:2], (2, 3))
-    found = itertools.starmap(Combination, product)
-    valid = [each for each in found if not refusal_of(each.rule, each.merge, each.count)]
+    candidates = itertools.starmap(Combination, product)
+    valid = [
+        candidate
+        for candidate in candidates
+        if not refusal_of(candidate.rule, candidate.merge, candidate.count)
+    ]
     return sorted(valid, key=lambda each: hashlib.sha256(str(each).encode()).digest())
 
 

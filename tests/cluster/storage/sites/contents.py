@@ -39,21 +39,21 @@ class Contents:
         return digest
 
     async def read_file(self, reference: FileReference, offset: int, count: int, /) -> bytes:
-        """Return a piece of a file."""
+        """Return a byte range of a file."""
         if reference.digest not in self.files:
             raise NoAnswer(f"no member has the file {reference.digest}", may_have_happened=False)
         return self.files[reference.digest][offset : offset + count]
 
     async def keep_file(self, reference: FileReference, offset: int, data: bytes, /) -> int | None:
-        """Append a piece if it fits. Return the next offset, or None once the file is complete."""
+        """Append data if `offset` matches. Return the next offset, or None once the file is complete."""
         if reference.digest in self.files:
             return None
-        begun = self._partial_files.pop(reference.digest, b"")
-        if offset == len(begun):
+        received = self._partial_files.pop(reference.digest, b"")
+        if offset == len(received):
             self.on_write(data)
-            begun += data
-        if len(begun) < reference.size:
-            self._partial_files[reference.digest] = begun
-            return len(begun)
-        self.add_file(begun)
+            received += data
+        if len(received) < reference.size:
+            self._partial_files[reference.digest] = received
+            return len(received)
+        self.add_file(received)
         return None

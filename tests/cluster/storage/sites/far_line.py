@@ -1,4 +1,4 @@
-"""A line between sites that takes its time, has a speed, and can be cut: in a thread of its own."""
+"""A simulated WAN link between sites, with delay, bandwidth and outages, run in a background thread."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.system.waiting import LOOPBACK, Background
 
 
 class FarLine:
-    """Passes connections on to `port`. Connect to `address`."""
+    """A TCP proxy that listens on `address` and forwards to `port`."""
 
     def __init__(
         self,
@@ -22,7 +22,10 @@ class FarLine:
         host: str = LOOPBACK,
         listen: str = LOOPBACK,
     ) -> None:
-        """`delay_s`: one way. `bytes_per_s`: each way; 0: as fast as it goes. `host`: that has the port."""
+        """Start the proxy to `host` and `port`.
+
+        `delay_s` is the one-way delay. `bytes_per_s` applies to each direction, and 0 means unlimited.
+        """
         self.delay_s = delay_s
         self.bytes_per_s = bytes_per_s
         self.passed = 0
@@ -31,15 +34,15 @@ class FarLine:
         self._open: Final[set[asyncio.StreamWriter]] = set()
         self._background: Final = background
         server = background.call(asyncio.start_server(self._connect, listen, 0))
-        background.at_end += [self.heal, lambda: background.do(server.close)]  # that ends all connections
+        background.at_end += [self.heal, lambda: background.do(server.close)]  # this closes all connections
         self.address = f"{listen}:{server.sockets[0].getsockname()[1]}"
 
     def cut(self) -> None:
-        """Nothing passes any more, and nobody is told."""
+        """Silently drop all traffic."""
         self._is_cut = True
 
     def heal(self) -> None:
-        """It works again; connections of before are gone."""
+        """Restore the link and reset all existing connections."""
 
         def end() -> None:
             self._is_cut = False
@@ -51,7 +54,7 @@ class FarLine:
     async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._open.add(writer)
         try:
-            while self._is_cut:  # noqa: ASYNC110 - a line tells nobody
+            while self._is_cut:  # noqa: ASYNC110 - there is no event to await
                 await asyncio.sleep(0.1)
             far_reader, far_writer = await asyncio.open_connection(*self._target)
         except OSError:

@@ -1,7 +1,7 @@
-"""The six invariants of several sites, checked on the history of a simulated or real run.
+"""The six multi-site invariants, checked on the history of a simulated or real run.
 
-A `History` has only what can be seen from outside: what programs wrote and were answered, how the keys of
-each store changed, and what each site holds at the end. Each exemption quotes docs/sites.md.
+A `History` holds only what is externally observable: client writes and their results, the key changes in each
+store, and each site's final contents. Each exemption quotes docs/sites.md.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from typing import Final, NamedTuple
 
 from gateway.cluster.storage.sites.config import SiteRule
 
-LAST_MOMENT_S: Final = 5.0  # until an agent has recorded a write, on the slowest simulated disk
+LAST_MOMENT_S: Final = 5.0  # time for an agent to record a write on the slowest simulated disk
 
 
 class Result(enum.Enum):
-    """The answer to a write."""
+    """The result of a write."""
 
     CONFIRMED = "confirmed"
     REFUSED = "refused"  # nothing was written
@@ -27,7 +27,7 @@ class Result(enum.Enum):
 
 
 class Stored(NamedTuple):
-    """What a site holds under a key."""
+    """The value that a site stores under a key."""
 
     value: bytes
     is_readable: bool = True  # false for a file or object whose content is missing or wrong
@@ -36,18 +36,18 @@ class Stored(NamedTuple):
 
 @dataclass(eq=False)
 class Write:
-    """A write of one key by a program; a deletion if `value` is None."""
+    """A client's write of one key, or a deletion if `value` is None."""
 
     site: str
     key: bytes
     value: bytes | None
-    rule: SiteRule | None  # at its site, when it began
+    rule: SiteRule | None  # the rule at its site when it started
     began_s: float
     ended_s: float = math.inf
     result: Result = Result.UNKNOWN
     label: str = ""  # the value of the label that `send_by` names
-    parent: Write | None = None  # the write that its site showed when it began
-    elsewhere: Mapping[str, Stored | None] | None = None  # the other sites, when it was confirmed
+    parent: Write | None = None  # the write that was visible at its site when it started
+    elsewhere: Mapping[str, Stored | None] | None = None  # values at the other sites on confirmation
 
     def __repr__(self) -> str:
         action = "deletion" if self.value is None else f"write {self.value[:70]!r}"
@@ -100,7 +100,7 @@ class Secret(NamedTuple):
 
 
 class Probe(NamedTuple):
-    """A key that was written on healthy lines while `stuck` could not be applied."""
+    """A key that was written over healthy links while `stuck` could not be applied."""
 
     key: bytes
     stuck: bytes
@@ -118,7 +118,7 @@ class Resolution(NamedTuple):
 
 @dataclass
 class History:
-    """Everything that the invariants need to know of a run."""
+    """Everything that the invariants need to know about a run."""
 
     rules: Sequence[SiteRule]  # at the end
     writes: list[Write] = field(default_factory=list)
@@ -127,7 +127,7 @@ class History:
     secrets: set[Secret] = field(default_factory=set)
     probes: list[Probe] = field(default_factory=list)
     disks: dict[str, list[bytes]] = field(default_factory=dict)  # all that each site ever stored
-    final: dict[str, dict[bytes, Stored]] = field(default_factory=dict)  # once the lines are back
+    final: dict[str, dict[bytes, Stored]] = field(default_factory=dict)  # after the links are restored
     set_aside: set[bytes] = field(default_factory=set)  # keys that `gateway cluster leads` lists
     conflicts: set[bytes] = field(default_factory=set)  # keys that `gateway cluster conflicts` lists
     resolved: set[bytes] = field(default_factory=set)  # keys whose conflict the operator has resolved
@@ -139,8 +139,8 @@ class History:
 
     def write_with(self, key: bytes, value: bytes) -> Write | None:
         """Return the write that stored this value; None for a merged or ambiguous one."""
-        found = [write for write in self.writes if write.key == key and write.value == value]
-        return found[0] if len(found) == 1 else None
+        matches = [write for write in self.writes if write.key == key and write.value == value]
+        return matches[0] if len(matches) == 1 else None
 
     def is_lost(self, site: str, at_s: float) -> bool:
         """Return whether a site later lost what it stored at that time."""
@@ -161,7 +161,7 @@ def rule_of(rules: Sequence[SiteRule], key: bytes) -> SiteRule | None:
 
 
 def only_deletions_delete(history: History) -> Iterator[str]:
-    """Only an explicit deletion deletes a key, and no site's older state takes a write back."""
+    """Check that only explicit deletions remove keys, and that no site's older state reverts a write."""
     for change in history.transitions:
         if change.before is not None and change.after is None and not _may_remove(history, change):
             yield f"{change.site} removed {change.key!r} at {change.at_s:.2f} s, which nobody had deleted"
@@ -290,19 +290,19 @@ def _is_only_deletion(history: History, write: Write) -> bool:
 
 
 def confirmed_writes_are_elsewhere(history: History) -> Iterator[str]:
-    """A write confirmed under `send: wait` is readable, with its content, at another site."""
+    """Check that a write confirmed under `send: wait` is readable, with its content, at another site."""
     for write in history.writes:
         if write.result is not Result.CONFIRMED or not write.must_be_elsewhere or write.elsewhere is None:
             continue
-        held = list(write.elsewhere.values())
-        if any(_shows(stored, write) for stored in held):
+        remote_values = list(write.elsewhere.values())
+        if any(_shows(stored, write) for stored in remote_values):
             continue
         if any(write.began_s <= loss.at_s <= write.ended_s for loss in history.losses):
             continue  # the site that stored it may be the one that was lost meanwhile
-        known = {write, *write.ancestors}
-        rivals = [other for other in history.writes_of(write.key) if other not in known]
+        lineage = {write, *write.ancestors}
+        rivals = [other for other in history.writes_of(write.key) if other not in lineage]
         is_contested = any(rival.began_s <= write.ended_s for rival in rivals)
-        if is_contested and any(stored is None or stored.is_readable for stored in held):
+        if is_contested and any(stored is None or stored.is_readable for stored in remote_values):
             continue  # "`both_changed` decides which value wins"
         yield f"the {write} was confirmed while the other sites had {write.elsewhere}"
 
@@ -322,29 +322,31 @@ def _meaning(value: bytes, write: Write) -> object:
 
 
 def sites_converge(history: History) -> Iterator[str]:
-    """Once the lines are back, all sites of a rule hold the same keys and content."""
+    """Check that all sites of a rule have the same keys and content once the links are restored."""
     for key in sorted({key for keys in history.final.values() for key in keys}):
         rule = rule_of(history.rules, key)
         if rule is None:
             continue
-        held = {site: history.final[site].get(key) for site in rule.at if site in history.final}
-        for site, stored in held.items():
+        stored_at = {site: history.final[site].get(key) for site in rule.at if site in history.final}
+        for site, stored in stored_at.items():
             if stored is not None and not stored.is_readable:
                 yield f"{site} has {key!r} without its content"
         if _is_kept_apart(history, key):
             continue
         # "If a key that other sites already have gets a label value listed under `never`, those sites keep
         # the old value."
-        shared = {site: stored for site, stored in held.items() if stored is None or not stored.is_private}
+        shared = {
+            site: stored for site, stored in stored_at.items() if stored is None or not stored.is_private
+        }
         values = {site: stored and stored.value for site, stored in shared.items()}
         if len(set(values.values())) > 1:
             yield f"{key!r} differs: {values}"
 
 
 def private_data_stays(history: History) -> Iterator[str]:
-    """Data that must stay at a site never appears on another site's disk."""
-    for site, pieces in history.disks.items():
-        disk = b"\xff".join(pieces)
+    """Check that data which must stay at a site never appears on another site's disk."""
+    for site, chunks in history.disks.items():
+        disk = b"\xff".join(chunks)
         for secret in sorted(history.secrets, key=lambda secret: secret.marker):
             if site not in secret.sites and (at := disk.find(secret.marker)) >= 0:
                 context = disk[max(0, at - 80) : at + 40]
@@ -352,7 +354,7 @@ def private_data_stays(history: History) -> Iterator[str]:
 
 
 def keep_holds_from_the_write(history: History) -> Iterator[str]:
-    """A key written under `keep` is neither replaced nor deleted, from the write itself."""
+    """Check that a key under `keep` is neither replaced nor deleted, from the moment it is written."""
     for change in history.transitions:
         rule = rule_of(history.rules, change.key)
         if change.before is None or change.after == change.before or rule is None or not rule.keep_ns:
@@ -368,7 +370,7 @@ def keep_holds_from_the_write(history: History) -> Iterator[str]:
 
 
 def stuck_keys_delay_no_other(history: History) -> Iterator[str]:
-    """One key that cannot be applied delays no other key."""
+    """Check that a key that cannot be applied delays no other key."""
     for probe in history.probes:
         if probe.missing_at:
             sites = ", ".join(probe.missing_at)
@@ -387,11 +389,11 @@ INVARIANTS: Final[Sequence[Callable[[History], Iterator[str]]]] = (
 
 def violations(history: History) -> dict[str, str]:
     """Return the first violation of each invariant that does not hold, by its name."""
-    found = {invariant.__name__: next(invariant(history), "") for invariant in INVARIANTS}
-    return {name: text for name, text in found.items() if text}
+    first_violations = {invariant.__name__: next(invariant(history), "") for invariant in INVARIANTS}
+    return {name: text for name, text in first_violations.items() if text}
 
 
 def check(history: History) -> None:
     """Raise `Violation` unless all invariants hold."""
-    if found := violations(history):
-        raise Violation("; ".join(f"{name}: {text}" for name, text in found.items()))
+    if violated := violations(history):
+        raise Violation("; ".join(f"{name}: {text}" for name, text in violated.items()))

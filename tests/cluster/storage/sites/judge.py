@@ -1,4 +1,4 @@
-"""Whether writes of one key are linearizable, by porcupine: a judge that nobody here wrote."""
+"""Check the writes of one key for linearizability with porcupine, a third-party checker."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.patience import patience
 
 
 class Porcupine:
-    """Built in a folder; skips the test where Go is missing."""
+    """The porcupine checker, built in `folder`. The test is skipped if Go is not installed."""
 
     def __init__(self, folder: Path) -> None:
         if shutil.which("go") is None:
@@ -27,7 +27,11 @@ class Porcupine:
         )
 
     def is_linearizable(self, writes: Iterable[Mapping[str, Any]]) -> bool:
-        """Each has `value` and `begin`; `end` where it was confirmed, `expected` where it had a condition."""
+        """Return whether the writes are linearizable.
+
+        Each write has `value` and `begin`, plus `end` if it was confirmed and `expected` if it was
+        conditional.
+        """
         done = subprocess.run(
             [self._program], input=json.dumps(list(writes)), capture_output=True, text=True, check=True
         )

@@ -1,6 +1,6 @@
-"""A program that writes all the time, and prints what became of each write as a line of JSON.
+"""A load generator that writes continuously and prints each result as a line of JSON.
 
-`python -m tests.cluster.storage.sites.load NAME SECRET ADDRESS`; it ends once its standard input does.
+Run `python -m tests.cluster.storage.sites.load NAME SECRET ADDRESS`. It exits when its standard input closes.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ PAUSE_S = 0.05
 
 
 def write(client: eg.Client, key: str, value: str, *, is_conditional: bool = False) -> None:
-    """Times are those of CLOCK_MONOTONIC, which all processes share."""
-    told: dict[str, object] = {"key": key, "value": value, "begin": time.monotonic_ns()}
+    """Write a key and print the result, with times from CLOCK_MONOTONIC, which all processes share."""
+    result: dict[str, object] = {"key": key, "value": value, "begin": time.monotonic_ns()}
     try:
         revision = None
         if is_conditional:
             (before,) = client.read_many([key])
             revision = 0 if before is None else before.revision
-            told["expected"] = "" if before is None else before.text
+            result["expected"] = "" if before is None else before.text
         client.write(key, value, if_revision=revision)
-        told |= {"outcome": "done", "end": time.monotonic_ns()}
+        result |= {"outcome": "done", "end": time.monotonic_ns()}
     except eg.Changed:
-        told["outcome"] = "changed"
+        result["outcome"] = "changed"
     except eg.EdgeGatewayError as error:
-        told |= {"outcome": "unknown" if isinstance(error, eg.Unknown) else "failed", "error": str(error)}
-    print(json.dumps(told), flush=True)
+        result |= {"outcome": "unknown" if isinstance(error, eg.Unknown) else "failed", "error": str(error)}
+    print(json.dumps(result), flush=True)
 
 
 def main() -> None:

@@ -45,10 +45,14 @@ class Disk:
 
 
 class MonitoredPlant(Plant):
-    """`traffic` has the sender, name and encoding of all requests and responses between the sites."""
+    """Simulated sites with monitoring.
+
+    `traffic` records the sender, request type and encoded message of all requests and responses between
+    sites.
+    """
 
     def __init__(self, rules, names=TWO, line=None):
-        """`rules` is a list for all sites, or a dict of lists by site."""
+        """Create the sites. `rules` is one list for all sites, or a dict of lists by site."""
         self.disks = defaultdict(Disk)
         self.traffic = []
         self.intercept = lambda _site, _request: None  # returns a response to replace the real one, or raises
@@ -58,9 +62,9 @@ class MonitoredPlant(Plant):
                 name: {"lines": {"line": {"addresses": ["127.0.0.1:1"], **(line or {})}}}
                 for name in site.others
             }
-            own = rules[site.own] if isinstance(rules, dict) else rules
+            site_rules = rules[site.own] if isinstance(rules, dict) else rules
             section = SitesSection.model_validate(
-                {"ca": "a", "cert": "b", "key_file": "c", "others": others, "rules": own}
+                {"ca": "a", "cert": "b", "key_file": "c", "others": others, "rules": site_rules}
             )
             disk = self.disks[site.own]
             parts = parts_of(
@@ -72,9 +76,9 @@ class MonitoredPlant(Plant):
         for site in self.sites.values():
             site.hear = self._recording(site.own, site.hear)
 
-    def _recording(self, name, hear):
+    def _recording(self, name, handle):
         async def record(sender, request):
-            response = self.intercept(name, request) or await hear(sender, request)
+            response = self.intercept(name, request) or await handle(sender, request)
             self.traffic.append((sender, type(request).__name__, msgspec.msgpack.encode(request)))
             self.traffic.append((name, type(request).__name__, msgspec.msgpack.encode(response)))
             return response

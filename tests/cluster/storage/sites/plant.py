@@ -1,4 +1,4 @@
-"""Sites in memory: lines that delay, lose, break and go one way, stores whose answers get lost; by a seed.
+"""Seeded in-memory sites, with links that delay, drop or cut messages and stores that lose responses.
 
     from tests.virtual_time import run
 
@@ -7,8 +7,8 @@
             await plant["north"].engine.change(Put(b"recipes/1", b"a"))
             plant.cut("north", "south")
 
-`make_parts(site)` gives the parts of its agent, as they ship. The site is their `SiteLines`,
-and has `store` and `clock`.
+`make_parts(site)` returns the production parts of a site's agent. The site serves as their `SiteLines`, and
+provides `store` and `clock`.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.contents import Contents
 from tests.cluster.storage.store_engine import StoreEngine
 
-WALL_NS = 1_800_000_000 * 10**9  # when virtual time begins, by all right clocks
+WALL_NS = 1_800_000_000 * 10**9  # true wall-clock time at the start of virtual time
 STALLS_ONE_IN = 20
 STALL = 20
-DISKS_S = (0.0, 0.005, 0.05, 0.2)  # none, and from a solid-state disk to a worn card
+DISKS_S = (0.0, 0.005, 0.05, 0.2)  # write latencies: none, then from an SSD to a worn card
 
 
 class SiteClock:
-    """Of one site: `drift` is how much faster it runs than the truth, `off_ns` by how much it is wrong."""
+    """A site's clock. `drift` is its relative rate error, and `off_ns` its wall-clock offset."""
 
     def __init__(self) -> None:
         self.drift = 0.0
@@ -64,22 +64,22 @@ class SiteClock:
 
 
 class ForgetfulEngine(StoreEngine):
-    """Now and then nobody knows whether a change was made. With `disk_s` everything takes its time."""
+    """An engine that loses requests or responses with probability `loss`, and is slow if `disk_s` is set."""
 
-    word_s = 15.0  # most of the time nothing happens: seeds are quicker
+    word_s = 15.0  # rare heartbeats make the mostly idle runs faster
 
     def __init__(self, chance: random.Random) -> None:
         super().__init__()
         self.chance = chance
         self.loss = 0.0
-        self.disk_s = 0.0  # of a usual write; one in `STALLS_ONE_IN` takes `STALL` times as long
+        self.disk_s = 0.0  # typical write latency; one write in `STALLS_ONE_IN` takes `STALL` times as long
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         if not self.disk_s:
             return await self._change(operation, identity)
         writing = asyncio.ensure_future(self._change_slowly(operation, identity))
         writing.add_done_callback(lambda done: done.cancelled() or done.exception())
-        return await asyncio.shield(writing)  # it is on its way, also if who asked is gone
+        return await asyncio.shield(writing)  # the write continues even if the caller is cancelled
 
     async def _change_slowly(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
         store = self.store
@@ -87,7 +87,7 @@ class ForgetfulEngine(StoreEngine):
         if store is not self.store:
             raise NoAnswer("the store was restored meanwhile", may_have_happened=False)
         outcome = await self._change(operation, identity)
-        await self._take_time()  # watches may tell of it before its answer comes
+        await self._take_time()  # watches may report the write before its response arrives
         return outcome
 
     async def _change(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
@@ -102,8 +102,8 @@ class ForgetfulEngine(StoreEngine):
         await self._take_time()
         return revision
 
-    async def watch(self, first: bytes, end: bytes, **how: Any) -> AsyncGenerator[Update, None]:
-        async with aclosing(super().watch(first, end, **how)) as updates:
+    async def watch(self, first: bytes, end: bytes, **options: Any) -> AsyncGenerator[Update, None]:
+        async with aclosing(super().watch(first, end, **options)) as updates:
             async for update in updates:
                 if update.changes and self.disk_s and self.chance.random() < 0.2:
                     await self._take_time()
@@ -116,7 +116,7 @@ class ForgetfulEngine(StoreEngine):
 
 
 class PlantSite:
-    """One site, and `SiteLines` of it."""
+    """One simulated site, which also implements `SiteLines`."""
 
     def __init__(self, plant: Plant, name: str) -> None:
         self.plant = plant
@@ -127,7 +127,7 @@ class PlantSite:
         self.copy = StoreCopy(self.engine)
         self.store: AgentStore | None = None
         self.parts: Sequence[Part] = ()
-        self.failures: list[BaseException] = []  # of parts, which should never raise
+        self.failures: list[BaseException] = []  # exceptions from parts, which should never raise
         self._tasks: list[asyncio.Task[Any]] = []
 
     @property
@@ -142,15 +142,15 @@ class PlantSite:
         return self.plant.is_through(self.own, site) and self.plant[site].is_running
 
     def figures(self, site: str) -> Figures | None:
-        """As `SiteLines.figures`."""
+        """Return the link measurements; see `SiteLines.figures`."""
         if not self.is_reached(site):
             return None
         ahead_s = (self.plant[site].clock.wall_ns() - self.clock.wall_ns()) / 1e9
         return Figures(line="line", round_trip_s=2 * self.plant.delay_s, clock_ahead_s=ahead_s)
 
     async def start(self) -> None:
-        """Another agent begins, with what the store has."""
-        self.parts = ()  # those of the last agent must not answer meanwhile
+        """Start a new agent on the existing store."""
+        self.parts = ()  # the previous agent's parts must not respond meanwhile
         self.copy = StoreCopy(self.engine)
         self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.own}")]
         while True:
@@ -172,12 +172,12 @@ class PlantSite:
             raise
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        """Run a call of a program in the agent's process: a crash cancels it."""
+        """Run a client call in the agent's process, so that a crash cancels it."""
         self._tasks.append(asyncio.create_task(work))
         return self._tasks[-1]
 
     async def crash(self) -> None:
-        """The agent ends at once; the store stays."""
+        """End the agent immediately, keeping the store."""
         tasks, self._tasks = self._tasks, []
         for task in tasks:
             task.cancel()
@@ -186,20 +186,22 @@ class PlantSite:
     async def ask(
         self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
     ) -> Any:
-        """As `SiteLines.ask`."""
+        """Send a request to another site; see `SiteLines.ask`."""
         plant, data = self.plant, msgspec.msgpack.encode(request)
         try:
             async with asyncio.timeout(within_s):
                 await plant.travel(self.own, site)
-                answer = await plant[site].hear(self.own, msgspec.msgpack.decode(data, type=type(request)))
-                data = msgspec.msgpack.encode(answer)
+                response = await plant[site].hear(self.own, msgspec.msgpack.decode(data, type=type(request)))
+                data = msgspec.msgpack.encode(response)
                 await plant.travel(site, self.own)
                 return msgspec.msgpack.decode(data, type=request.answer)
         except TimeoutError:
-            raise SiteSilent(f"{site} did not answer within {within_s:g} s", may_have_happened=True) from None
+            raise SiteSilent(
+                f"no response from {site} within {within_s:g} s", may_have_happened=True
+            ) from None
 
     async def hear(self, sender: str, request: SiteRequest) -> Any:
-        """A question of another site, carried out also if nobody waits for the answer any more."""
+        """Handle a request from another site, to completion even if the sender stops waiting."""
         for part in self.parts if self.is_running else ():
             if handler := part.handlers.get(type(request)):
                 task = asyncio.ensure_future(handler(sender, request))
@@ -210,17 +212,17 @@ class PlantSite:
                 except asyncio.CancelledError:
                     if not task.cancelled():
                         raise
-                    break  # it crashed meanwhile
+                    break  # the site crashed meanwhile
                 except NoAnswer as error:
                     raise SiteSilent(str(error), may_have_happened=True) from error
                 except GatewayError as error:
                     raise SiteRefused(str(error)) from error
-        await asyncio.sleep(3600)  # nobody answers
-        raise AssertionError("more than an hour of patience")
+        await asyncio.sleep(3600)  # never respond
+        raise AssertionError("the request had a timeout of more than an hour")
 
 
 class Plant:
-    """Some sites and the lines between them."""
+    """Simulated sites and the links between them."""
 
     def __init__(
         self,
@@ -252,17 +254,17 @@ class Plant:
             await site.crash()
 
     def choose_disks(self) -> None:
-        """By the seed. Without this, stores answer in no time."""
+        """Give each site a seeded disk latency. By default, stores respond instantly."""
         chance = random.Random(f"disks {self.seed}")
         for site in self.sites.values():
             site.engine.disk_s = chance.choice(DISKS_S)
 
     def cut(self, sender: str, to: str, *, one_way: bool = False) -> None:
-        """Nothing passes any more."""
+        """Drop all messages between two sites, or only those from `sender` with `one_way`."""
         self._cut |= {(sender, to)} if one_way else {(sender, to), (to, sender)}
 
     def heal(self) -> None:
-        """All lines, and all stores."""
+        """Restore all links and stop all simulated loss."""
         self._cut.clear()
         self.loss = 0.0
         for site in self.sites.values():
@@ -272,14 +274,14 @@ class Plant:
         return (sender, to) not in self._cut
 
     async def travel(self, sender: str, to: str) -> None:
-        """As long as a message takes; for ever where it is lost."""
+        """Wait for a message's transit time, or for an hour if the message is lost."""
         await asyncio.sleep(self.delay_s * (0.5 + self.chance.random()))
         if not self.is_through(sender, to) or self.chance.random() < self.loss:
             await asyncio.sleep(3600)
 
 
 def held(site: PlantSite) -> dict[bytes, bytes]:
-    """What people see of a site's store."""
+    """Return the user-visible keys and values of a site."""
     return {key: item.value for key, item in site.copy.range(b"\x01")}
 
 

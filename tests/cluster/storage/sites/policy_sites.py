@@ -1,4 +1,4 @@
-"""Sites in memory whose agents have all that policies need."""
+"""In-memory sites whose agents have all the parts that policies need."""
 
 from __future__ import annotations
 
@@ -15,12 +15,16 @@ from tests.cluster.storage.sites.plant import Plant
 
 
 def plant_with(rules, *, seed=1, lines=None, analyst=None) -> Plant:
-    """`lines`: those to each other site, as in the configuration."""
+    """Return such sites. `lines` configures the network links to each other site."""
 
     def make(site):
-        ways = lines or {"line": {}}
+        links = lines or {"line": {}}
         others = {
-            other: {"lines": {name: {"addresses": ["127.0.0.1:1"], **way} for name, way in ways.items()}}
+            other: {
+                "lines": {
+                    name: {"addresses": ["127.0.0.1:1"], **settings} for name, settings in links.items()
+                }
+            }
             for other in site.others
         }
         section = SitesSection.model_validate(
@@ -45,16 +49,16 @@ def plant_with(rules, *, seed=1, lines=None, analyst=None) -> Plant:
 
 
 async def pass_time(plant, hours):
-    """By all wall clocks. What happens every second is left out."""
+    """Move all wall clocks ahead by `hours`, skipping the periodic work in between, then run for 70 s."""
     for site in plant.sites.values():
         site.clock.off_ns += round(hours * 3600e9)
     await asyncio.sleep(70)
 
 
 async def ask(site, path, body=b""):
-    """What people get: decoded, or the fault."""
+    """Send a management request and return the decoded response, or the error message."""
     for part in site.parts:
         if path in part.answers:
-            found = await part.answers[path]("GET", body, "me")
-            return msgspec.json.decode(found.body) if found.code == 200 else found.fault
-    raise AssertionError(f"nobody answers {path}")
+            response = await part.answers[path]("GET", body, "me")
+            return msgspec.json.decode(response.body) if response.code == 200 else response.fault
+    raise AssertionError(f"no part handles {path}")

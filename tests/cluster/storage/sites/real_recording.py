@@ -27,9 +27,10 @@ _OBJECT: Final = b"object of "
 
 
 class RealRecorder:
-    """Create it before the first write, and `check` at the end. It sees `put` and `delete` by itself.
+    """A recorder for real sites. Create it before the first write, and call `check` at the end.
 
-    Files and objects are identified by the SHA-256 of their content. Labels are not recorded.
+    `put` and `delete` commands are recorded automatically. Files and objects are identified by the SHA-256 of
+    their content. Labels are not recorded.
     """
 
     def __init__(self, sites: RealSites) -> None:
@@ -39,20 +40,20 @@ class RealRecorder:
         for name, site in self._sites.items():
             site.on_write = partial(self._command, name)
 
-    def _command(self, site: str, words: Sequence[str], run: Callable[[], str]) -> str:
+    def _command(self, site: str, arguments: Sequence[str], run: Callable[[], str]) -> str:
         value = None
-        if words[0] == "put" and words[2] == "--file":
-            value = _digest(Path(words[3]).read_bytes())
-        elif words[0] == "put":
-            value = words[2].encode()
-        write = self._begin(site, words[1], value)
-        said = run()
-        is_refused = "nothing was written" in said or "is locked" in said
-        self._end(write, Result.CONFIRMED if "is done" in said else Result.REFUSED if is_refused else None)
-        return said
+        if arguments[0] == "put" and arguments[2] == "--file":
+            value = _digest(Path(arguments[3]).read_bytes())
+        elif arguments[0] == "put":
+            value = arguments[2].encode()
+        write = self._begin(site, arguments[1], value)
+        output = run()
+        is_refused = "nothing was written" in output or "is locked" in output
+        self._end(write, Result.CONFIRMED if "is done" in output else Result.REFUSED if is_refused else None)
+        return output
 
     def upload(self, site: str, key: str, content: bytes) -> Write:
-        """Store an object by the Python client."""
+        """Store an object with the Python client."""
         write = self._begin(site, key, _digest(content))
         try:
             with _client(self._sites[site]) as client:
@@ -69,8 +70,8 @@ class RealRecorder:
         self.observe()
         name = key.encode()
         write = Write(site, name, value, rule_of(self.history.rules, name), time.monotonic())
-        shown = self._values[site].get(name)
-        write.parent = None if shown is None else self.history.write_with(name, shown)
+        visible = self._values[site].get(name)
+        write.parent = None if visible is None else self.history.write_with(name, visible)
         self.history.writes.append(write)
         return write
 
@@ -81,12 +82,12 @@ class RealRecorder:
             write.elsewhere = {name: self.read(name, write.key).get(write.key) for name in others}
 
     def observe(self) -> None:
-        """Record how the keys of all running sites have changed since the last look."""
+        """Record how the keys of all running sites have changed since the previous call."""
         for name, before in self._values.items():
-            found = self.read(name, is_checked=False)
+            current = self.read(name, is_checked=False)
             if not self._sites[name].is_up:
                 continue
-            now = {key: stored.value for key, stored in found.items()}
+            now = {key: stored.value for key, stored in current.items()}
             for key in sorted(before.keys() | now.keys()):
                 if before.get(key) != now.get(key):
                     change = Transition(name, key, before.get(key), now.get(key), time.monotonic())
@@ -94,19 +95,19 @@ class RealRecorder:
             self._values[name] = now
 
     def read(self, name: str, key: bytes = b"", *, is_checked: bool = True) -> dict[bytes, Stored]:
-        """Return one key of a site, or all; nothing if it is stopped, perhaps just now by another thread.
+        """Return one key of a site, or all keys. Return none if it is stopped, possibly by another thread.
 
-        `is_checked`: read the content of files and objects too.
+        With `is_checked`, also verify the content of files and objects.
         """
         site = self._sites[name]
 
         async def read() -> dict[bytes, Stored]:
             async with site.members.client(patience_s=ATTEMPT_S) as client:
-                found = await (client.look(key) if key else client.look(b"\x01", b"\xff"))
-                assert found.is_all
+                page = await (client.look(key) if key else client.look(b"\x01", b"\xff"))
+                assert page.is_all
                 return {
-                    held.key: await _stored(site, client, held.key, held.value, is_checked=is_checked)
-                    for held in found.held
+                    entry.key: await _stored(site, client, entry.key, entry.value, is_checked=is_checked)
+                    for entry in page.held
                 }
 
         limit = Limit(30)
@@ -119,7 +120,10 @@ class RealRecorder:
         return {}
 
     def check(self, *, within_s: float = 60) -> None:
-        """Wait until the sites agree, and raise `Violation` unless all invariants hold. All must run."""
+        """Wait for convergence, and raise `Violation` unless all invariants hold.
+
+        All sites must be running.
+        """
         history, limit = self.history, Limit(within_s)
         while True:
             self.observe()
@@ -168,7 +172,7 @@ async def _stored(
     except eg.EdgeGatewayError:
         return Stored(digest, is_readable=False)
     except GatewayError as error:
-        if "has the content" not in str(error):
-            raise  # the member was only slow
+        if "of this file" not in str(error):
+            raise  # a different error, such as a slow member
         return Stored(digest, is_readable=False)
     return Stored(digest, is_readable=_digest(content) == digest)

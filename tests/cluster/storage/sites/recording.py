@@ -1,4 +1,4 @@
-"""Records the `History` of simulated sites, from their stores and from the answers that programs get."""
+"""Record the `History` of simulated sites, from their stores and from the responses to clients."""
 
 from __future__ import annotations
 
@@ -40,11 +40,14 @@ def now_s() -> float:
 
 
 class Recorder:
-    """Create it before the first write, send writes through `write`, and `check` at the end."""
+    """A recorder for simulated sites.
+
+    Create it before the first write, send writes through `write`, and call `check` at the end.
+    """
 
     def __init__(self, plant: Plant, rules: Sequence[SiteRule]) -> None:
         self.history: Final = History(rules)
-        self.rules: Final = dict.fromkeys(plant.sites, rules)  # that each site runs now
+        self.rules: Final = dict.fromkeys(plant.sites, rules)  # each site's current rules
         self._plant: Final = plant
         self._values: Final[dict[str, dict[bytes, bytes | None]]] = {name: {} for name in plant.sites}
         for name, site in plant.sites.items():
@@ -106,7 +109,7 @@ class Recorder:
         return write
 
     def _shown(self, site: str, key: bytes) -> Write | None:
-        """Return the write whose result a site shows, if that is certain."""
+        """Return the write that is currently visible at a site, if that is unambiguous."""
         if key not in self._values[site]:
             return None
         if (value := self._values[site][key]) is not None:
@@ -115,12 +118,16 @@ class Recorder:
         return deletions[0] if len(deletions) == 1 and deletions[0].result is Result.CONFIRMED else None
 
     def read(self, name: str, key: bytes) -> Stored | None:
-        """Return what a program at a site would read."""
+        """Return what a client at a site would read."""
         site = self._plant[name]
-        item, known = site.engine.store.get(key), site.engine.store.get(DETAILS + key)
+        item, details_item = site.engine.store.get(key), site.engine.store.get(DETAILS + key)
         if item is None:
             return None
-        details = _decode_details(known.value) if known and known.changed == item.changed else Details()
+        details = (
+            _decode_details(details_item.value)
+            if details_item and details_item.changed == item.changed
+            else Details()
+        )
         rule = rule_of(self.rules[name], key)
         send_by = None if rule is None else rule.send_by
         is_private = send_by is not None and details.labels.get(send_by.label) in send_by.never
@@ -137,13 +144,16 @@ class Recorder:
         history.final = {name: self.read_all(name) for name in self._plant.sites}
         history.conflicts = set()
         for site in self._plant.sites.values():
-            history.conflicts |= {found["key"].encode() for found in await ask(site, "conflicts") or ()}
+            history.conflicts |= {conflict["key"].encode() for conflict in await ask(site, "conflicts") or ()}
             listed = (await ask(site, "leads") or {}).get("set_aside", ())
             history.set_aside |= {write["key"].encode() for write in listed}
         return history
 
     async def check(self) -> None:
-        """Raise `Violation` unless all invariants hold. The lines must be back, and the sites settled."""
+        """Raise `Violation` unless all invariants hold.
+
+        The links must be restored and the sites converged.
+        """
         check(await self.read_end())
 
 
@@ -161,13 +171,13 @@ def _has_content(site: PlantSite, value: bytes, details: Details) -> bool:
 
 
 async def ask(site: PlantSite, path: str, body: dict[str, Any] | None = None) -> Any:
-    """Return the agent's answer to a `gateway cluster` command; None if it refuses or has no such path."""
+    """Return the agent's response to a `gateway cluster` command, or None on an error or unknown path."""
     for part in site.parts if site.is_running else ():
         if handler := part.answers.get(path):
             method, data = ("GET", b"") if body is None else ("POST", json.dumps(body).encode())
             try:
-                answer = await handler(method, data, "operator")
+                response = await handler(method, data, "operator")
             except GatewayError:
                 return None
-            return json.loads(answer.body) if answer.code < 300 else None
+            return json.loads(response.body) if response.code < 300 else None
     return None

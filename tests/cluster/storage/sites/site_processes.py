@@ -20,26 +20,26 @@ from tests.system.waiting import LOOPBACK
 
 
 class RealSite:
-    """One of them. `cluster(…)` is `gateway cluster …` at its first member."""
+    """One real site. `cluster(…)` runs `gateway cluster …` at its first member."""
 
     def __init__(self, members: Members, before: tuple[str, ...] = ()) -> None:
         self._before = before
-        # Wraps `put` and `delete`: called with the command's words and a function that runs it.
-        self.on_write: Callable[[Sequence[str], Callable[[], str]], str] = lambda _words, run: run()
+        # Wraps `put` and `delete`. It is called with the command's arguments and a function that runs it.
+        self.on_write: Callable[[Sequence[str], Callable[[], str]], str] = lambda _arguments, run: run()
         self.members: Final = members
         self.storages: Final = {number: Storage(members.gateways[number]) for number in members.numbers}
 
-    def cluster(self, *words: str, number: int = 1) -> str:
-        run = partial(self.members.cluster, number, *words)
-        return self.on_write(words, run) if words[0] in {"put", "delete"} else run()
+    def cluster(self, *arguments: str, number: int = 1) -> str:
+        run = partial(self.members.cluster, number, *arguments)
+        return self.on_write(arguments, run) if arguments[0] in {"put", "delete"} else run()
 
     @property
     def is_up(self) -> bool:
-        """Whether all its gateways run."""
+        """Whether all its gateways are running."""
         return all(gateway.process is not None for gateway in self.members.gateways.values())
 
     def put(self, key: bytes, value: bytes) -> None:
-        """Any key, also one of the gateway's own."""
+        """Write any key, including internal ones."""
 
         async def put() -> None:
             async with self.members.client() as client:
@@ -56,20 +56,20 @@ class RealSite:
         for storage in self.storages.values():
             storage.start(*self._before)
 
-    def _run_command(self, *words: str) -> str:
+    def _run_command(self, *arguments: str) -> str:
         state = str(self.members.gateways[1].state)
-        command = [sys.executable, "-m", "gateway.cli.main", "cluster", *words, "--state", state]
+        command = [sys.executable, "-m", "gateway.cli.main", "cluster", *arguments, "--state", state]
         done = subprocess.run([*self._before, *command], capture_output=True, text=True, check=False)
         return done.stdout + done.stderr
 
     def shut_down(self) -> None:
-        """Stop all processes in good order."""
+        """Stop all processes gracefully."""
         for number, storage in self.storages.items():
             assert storage.stop() == 0, storage.log
             assert self.members.gateways[number].stop()[0] == 0
 
     def restart(self, *, before: tuple[str, ...]) -> None:
-        """Start again on the same state, with other words in front of all commands."""
+        """Restart on the same state, with `before` as the new prefix of all commands."""
         self._before = before
         self.members.before = lambda _number: before
         for gateway in self.members.gateways.values():
@@ -84,7 +84,7 @@ class RealSite:
 
 
 class RealSites:
-    """`with` them."""
+    """A context manager that starts and stops several real sites."""
 
     def __init__(
         self,
@@ -93,16 +93,17 @@ class RealSites:
         *,
         count: int | Mapping[str, int] = 1,
         rules: Sequence[Mapping[str, Any]] = (),
-        ways: Callable[[str, str, int], str] = lambda _here, _there, port: f"{LOOPBACK}:{port}",
+        ways: Callable[[str, str, int], str] = lambda _source, _target, port: f"{LOOPBACK}:{port}",
         hosts: Mapping[str, str] | None = None,
         before: Mapping[str, tuple[str, ...]] | None = None,
         storage: Mapping[str, Mapping[str, Any]] | None = None,
         sections: Mapping[str, Any] | None = None,
     ) -> None:
-        """`count`: members of each. `ways(here, there, port)`: the address where a site reaches another.
+        """Configure the sites, with `count` members each.
 
-        By site: `hosts` where it listens, words `before` its commands, more of the section `storage`.
-        `sections`: others, of all gateways.
+        `ways(source, target, port)` returns the address at which one site reaches another. `hosts` (listen
+        address), `before` (command prefix) and `storage` (extra settings) are keyed by site. `sections` are
+        added to every gateway's configuration.
         """
         counts = dict.fromkeys(names, count) if isinstance(count, int) else count
         self.rules: Final = [SiteRule.model_validate(rule) for rule in rules]

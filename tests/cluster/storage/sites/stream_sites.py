@@ -1,4 +1,4 @@
-"""Sites that run only the stream of changes, each with rules of its own, in virtual time."""
+"""Sites in virtual time that run only the change stream, each with its own rules."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def rule(match="*", at=TWO, **other):
 
 
 def play(rules, story, *, names=TWO):
-    """Run `story(plant, north, south, ...)`. It may assign `site.rules`, which count from the next start."""
+    """Run `story(plant, north, south, ...)`. Changes to `site.rules` take effect at the site's next start."""
     runs = itertools.count()
 
     def make_parts(site):
@@ -86,6 +86,6 @@ def warnings(site):
 
 
 async def conflicts(site):
-    """What `gateway cluster conflicts` lists, by key."""
-    answer = await site.parts[0].answers["conflicts"]("GET", b"", "test")
-    return {conflict["key"]: conflict for conflict in json.loads(answer.body)}
+    """Return the conflicts that `gateway cluster conflicts` lists, by key."""
+    response = await site.parts[0].answers["conflicts"]("GET", b"", "test")
+    return {conflict["key"]: conflict for conflict in json.loads(response.body)}

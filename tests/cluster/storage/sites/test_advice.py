@@ -1,4 +1,7 @@
-"""The analyst advises the policies within what the rules allow. Without an answer the fixed choice counts."""
+"""The analyst advises the policies within the limits of the rules.
+
+Without advice, the fixed choice applies.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ KEY = b"notes/1"
 
 
 class Analyst:
-    """Says `advice`; without any it never answers."""
+    """A fake analyst that returns `advice`, or never responds if there is none."""
 
     def __init__(self, **advice) -> None:
         self.asked = []
@@ -49,7 +52,7 @@ def play(analyst, story, **rule) -> None:
 
 
 async def class_of(plant, write) -> str:
-    """What becomes of a write."""
+    """Write a key and return its observed send class: wait, later or never."""
     value = b"%f" % asyncio.get_running_loop().time()
     await write(Put(KEY, value))
     if held(plant["south"]).get(KEY) == value:
@@ -58,14 +61,14 @@ async def class_of(plant, write) -> str:
     return "later" if held(plant["south"]).get(KEY) == value else "never"
 
 
-def test_the_analyst_chooses_the_class_until_it_stops_answering() -> None:
+def test_analyst_chooses_the_send_class_until_it_stops_responding() -> None:
     analyst = Analyst(choice="wait")
 
     async def story(plant, write) -> None:
         assert analyst.asked[0].choices == ["later", "wait", "never"]
         assert await class_of(plant, write) == "wait"
-        said = verdicts(await ask(plant["north"], "explain", b'"notes/1"'))["intelligent"]["says"]
-        assert said == "send: wait; as the analyst advises"
+        explanation = verdicts(await ask(plant["north"], "explain", b'"notes/1"'))["intelligent"]["says"]
+        assert explanation == "send: wait; as advised by the analyst"
         analyst.say(choice="never")
         await pass_time(plant, 1)
         assert await class_of(plant, write) == "never"
@@ -78,7 +81,7 @@ def test_the_analyst_chooses_the_class_until_it_stops_answering() -> None:
     play(analyst, story, send_by_analyst=["wait", "never"])
 
 
-def test_no_advice_breaks_the_rpo() -> None:
+def test_advice_cannot_violate_the_rpo() -> None:
     async def story(plant, write) -> None:
         assert await class_of(plant, write) == "never"
         await asyncio.sleep(90)
@@ -91,7 +94,7 @@ def test_no_advice_breaks_the_rpo() -> None:
     ("advice", "send"),
     [({"value": 30}, "wait"), ({"value": 5}, "later"), ({"value": 30, "confidence": 0.2}, "later")],
 )
-def test_writers_wait_where_more_lag_is_foreseen_than_the_rpo_allows(advice, send) -> None:
+def test_writers_wait_if_the_forecast_lag_exceeds_the_rpo(advice, send) -> None:
     async def story(plant, write) -> None:
         assert await class_of(plant, write) == send
 
@@ -107,15 +110,15 @@ def test_writers_wait_where_more_lag_is_foreseen_than_the_rpo_allows(advice, sen
         ({"choice": "wait", "confidence": math.nan}, "found the confidence nan"),
     ],
 )
-def test_advice_that_cannot_be_changes_nothing_and_is_told_once(advice, reason, caplog) -> None:
+def test_invalid_advice_is_ignored_and_logged_once(advice, reason, caplog) -> None:
     analyst = Analyst(**advice)
 
     async def story(plant, write) -> None:
         await pass_time(plant, 1)
         assert await class_of(plant, write) == "later"
-        (trouble,) = plant["north"].parts[1].troubles()
-        assert reason in trouble
-        assert caplog.messages.count("advice is not followed") == len(AT)
+        (warning,) = plant["north"].parts[1].troubles()
+        assert reason in warning
+        assert caplog.messages.count("ignoring the analyst's advice") == len(AT)
         analyst.say(choice="later")
         await pass_time(plant, 1)
         assert not plant["north"].parts[1].troubles()
@@ -124,8 +127,8 @@ def test_advice_that_cannot_be_changes_nothing_and_is_told_once(advice, reason, 
         play(analyst, story, send_by_analyst=["wait"])
 
 
-def test_an_analyst_that_fails_leaves_the_fixed_choice() -> None:
-    async def analyst(_question):
+def test_failing_analyst_leaves_the_fixed_choice() -> None:
+    async def analyst(_request):
         raise GatewayError("too little is recorded")
 
     async def story(plant, write) -> None:
@@ -134,7 +137,7 @@ def test_an_analyst_that_fails_leaves_the_fixed_choice() -> None:
     play(analyst, story, send="wait", send_by_analyst=["later"])
 
 
-def test_a_copy_rests_while_the_analyst_expects_no_reads() -> None:
+def test_copy_is_paused_while_the_analyst_expects_no_reads() -> None:
     analyst = Analyst(value=0.1)
 
     async def story(plant, write) -> None:
@@ -147,7 +150,7 @@ def test_a_copy_rests_while_the_analyst_expects_no_reads() -> None:
         assert await class_of(plant, write) == "later"
         await plant["south"].ask("north", UseHere({"notes/*": 10}, {}, {}))
         await pass_time(plant, 1)
-        asked = [one for one in analyst.asked if one.name == "sites/read/south/notes/*"]
-        assert asked[-1].values == [0, 0, 0, 1]
+        requests = [request for request in analyst.asked if request.name == "sites/read/south/notes/*"]
+        assert requests[-1].values == [0, 0, 0, 1]
 
     play(analyst, story, policies=["analyst"])

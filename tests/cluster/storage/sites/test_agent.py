@@ -1,4 +1,4 @@
-"""One member speaks for its site, another one goes on after it."""
+"""One member acts as the agent of its site, and another takes over when it stops."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from tests.cluster.storage.store_engine import StoreEngine
 from tests.virtual_time import run
 
 
-def test_another_member_goes_on() -> None:
+def test_another_member_takes_over_as_agent() -> None:
     async def main() -> None:
-        engine, spoken, stores = StoreEngine(), [], {}
+        engine, agents, stores = StoreEngine(), [], {}
 
         def member(name):
             copy = StoreCopy(engine)
 
             async def speak(store):
-                spoken.append(name)
+                agents.append(name)
                 stores[name] = store
                 await store.change([Put(b"by", name.encode())])
                 await asyncio.sleep(1e6)
@@ -33,13 +33,13 @@ def test_another_member_goes_on() -> None:
         await asyncio.sleep(1)
         second, others = member("2")
         await asyncio.sleep(60)
-        assert spoken == ["1"]
+        assert agents == ["1"]
         assert first.is_speaking
         assert second.speaker == "1"
         assert not second.is_speaking
-        tasks[1].cancel()  # it stops in order: the other one goes on at once
+        tasks[1].cancel()  # after a clean stop, the other member takes over immediately
         await asyncio.sleep(3)
-        assert spoken == ["1", "2"]
+        assert agents == ["1", "2"]
         assert engine.store.get(b"by").value == b"2"
         try:
             await stores["1"].change([Put(b"by", b"1")])

@@ -1,4 +1,4 @@
-"""What cannot be gets one line in the log and a warning, and the last good state stays."""
+"""Invalid input from another site is logged once and raises a warning, and the last good state is kept."""
 
 from __future__ import annotations
 
@@ -17,35 +17,35 @@ from tests.cluster.storage.sites.plant import held
 
 RULES = [rule("recipes/*", TWO, both_changed="newest")]
 KEY = b"recipes/1"
-NOT_TAKEN = "changes of another site are not taken"
+NOT_TAKEN = "changes from another site rejected"
 
 
 def overhear(site) -> list[Changed]:
-    """The changes that it sends from now on."""
-    found, ask = [], site.ask
+    """Return a list that collects the changes which the site sends from now on."""
+    sent, original_ask = [], site.ask
 
-    async def asking(to, request, **options):
+    async def recording_ask(to, request, **options):
         if isinstance(request, Changed) and request.units:
-            found.append(request)
-        return await ask(to, request, **options)
+            sent.append(request)
+        return await original_ask(to, request, **options)
 
-    site.ask = asking
-    return found
+    site.ask = recording_ask
+    return sent
 
 
 @pytest.mark.parametrize(
     ("spoil", "warning"),
     [
-        (lambda old: old, "north sends old changes again"),
+        (lambda old: old, "north is resending old changes"),
         (
             lambda old: msgspec.structs.replace(old, after=old.upto + 10**6, upto=old.upto + 10**7),
-            "north sends changes behind a gap",
+            "north sent changes after a gap",
         ),
         (lambda old: msgspec.structs.replace(old, origin="west"), "in the name of another site"),
     ],
     ids=["replay", "gap", "foreign identity"],
 )
-def test_a_stream_that_cannot_be(spoil, warning, caplog) -> None:
+def test_invalid_change_stream_is_rejected(spoil, warning, caplog) -> None:
     async def story(plant) -> None:
         north, south = plant.sites.values()
         await asyncio.sleep(5)
@@ -53,15 +53,15 @@ def test_a_stream_that_cannot_be(spoil, warning, caplog) -> None:
         for value in (b"old", b"new"):
             await north.engine.change(Put(KEY, value))
             await asyncio.sleep(5)
-        heard = south.copy.get(HEARD + b"north")
+        position = south.copy.get(HEARD + b"north")
         for _ in range(3):
             try:
                 assert (await north.ask("south", spoil(sent[0]))).taken is not Taken.YES
             except SiteRefused:
                 assert "name" in warning
-        assert (held(south), south.copy.get(HEARD + b"north")) == ({KEY: b"new"}, heard)
-        (trouble,) = south.parts[0].troubles()
-        assert warning in trouble
+        assert (held(south), south.copy.get(HEARD + b"north")) == ({KEY: b"new"}, position)
+        (reported,) = south.parts[0].troubles()
+        assert warning in reported
         assert caplog.messages.count(NOT_TAKEN) == 1
         await north.engine.change(Put(KEY, b"goes on"))
         await asyncio.sleep(700)
@@ -71,7 +71,7 @@ def test_a_stream_that_cannot_be(spoil, warning, caplog) -> None:
     play(RULES, story)
 
 
-def test_a_clock_that_jumps(caplog) -> None:
+def test_clock_jump_is_reported(caplog) -> None:
     async def story(plant) -> None:
         north, south = plant.sites.values()
         await asyncio.sleep(5)
@@ -80,14 +80,14 @@ def test_a_clock_that_jumps(caplog) -> None:
             await north.engine.change(Put(KEY, b"%d" % number))
             await asyncio.sleep(5)
         assert held(south) == {KEY: b"2"}
-        (trouble,) = south.parts[0].troubles()
-        assert "its clock is 86400 s ahead" in trouble
-        assert caplog.messages.count("clocks cannot tell which change is the newest") == 1
+        (reported,) = south.parts[0].troubles()
+        assert "its clock is 86400 s ahead" in reported
+        assert caplog.messages.count("clocks are too inaccurate to determine the newest change") == 1
 
     play(RULES, story)
 
 
-def test_a_site_that_returns_after_months_brings_nothing_back(caplog) -> None:
+def test_site_returning_after_months_does_not_resurrect_deleted_keys(caplog) -> None:
     async def story(plant) -> None:
         north, south = plant.sites.values()
         await north.engine.change(Put(KEY, b"a"))

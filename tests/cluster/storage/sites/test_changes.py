@@ -1,4 +1,4 @@
-"""What changes at one site shows up at the others, whatever fails between them."""
+"""Changes at one site reach the others despite failures between them."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ from tests.cluster.storage.sites.plant import held
 
 
 class OneByOne:
-    """Policies by which one change goes at a time."""
+    """A send policy with batches of one change."""
 
     def sending(self, _backlog):
         return Sending(batch=1)
 
     def sent(self, _backlog, **_):
-        """It is all the same."""
+        """Ignore the result."""
 
 
 async def write(site, *changes):
-    """At one revision, whatever the store of the plant forgets."""
+    """Write the changes in one transaction."""
     await site.engine.change(Transaction((), changes))
 
 
-def test_changes_show_up_at_the_sites_of_their_rule() -> None:
+def test_changes_replicate_to_the_sites_of_their_rule() -> None:
     async def story(plant):
         north, south, west = plant["north"], plant["south"], plant["west"]
         await write(north, Put(b"recipes/1", b"a"))
@@ -52,20 +52,20 @@ def test_changes_show_up_at_the_sites_of_their_rule() -> None:
     play([rule("recipes/*", TWO)], story, names=("north", "south", "west"))
 
 
-def test_labels_travel_with_their_value() -> None:
+def test_labels_replicate_with_their_value() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         details = msgspec.msgpack.encode(Details(content_type="text/csv", labels={"line": 4}, written_ms=5))
         await write(north, Put(b"recipes/1", b"a"), Put(DETAILS + b"recipes/1", details))
         await asyncio.sleep(5)
-        found = south.copy.details(b"recipes/1", south.copy.get(b"recipes/1"))
-        assert found.labels == {"line": 4}
+        replicated = south.copy.details(b"recipes/1", south.copy.get(b"recipes/1"))
+        assert replicated.labels == {"line": 4}
 
     play([rule("*", TWO)], story)
 
 
-def test_a_mirror_that_was_down_is_told_what_changed_meanwhile() -> None:
-    """etcd-io/etcd#13271: what changed while a mirror was down was missing there for good."""
+def test_site_that_was_down_receives_the_changes_it_missed() -> None:
+    """In etcd-io/etcd#13271, changes made while a mirror was down never reached it."""
 
     async def story(plant):
         north, south = plant["north"], plant["south"]
@@ -88,8 +88,8 @@ def test_a_mirror_that_was_down_is_told_what_changed_meanwhile() -> None:
     play([rule("*", TWO)], story)
 
 
-def test_a_line_that_failed_is_used_again_and_the_lag_is_told() -> None:
-    """etcd-io/etcd#9569: the mirror ran on, and copied nothing any more after the line had failed."""
+def test_replication_resumes_after_a_link_failure_and_lag_is_reported() -> None:
+    """In etcd-io/etcd#9569, the mirror kept running but stopped copying after a link failure."""
 
     async def story(plant):
         north, south = plant["north"], plant["south"]
@@ -111,8 +111,8 @@ def test_a_line_that_failed_is_used_again_and_the_lag_is_told() -> None:
     play([rule("*", TWO)], story)
 
 
-def test_what_is_merely_absent_is_deleted_nowhere() -> None:
-    """hashicorp/consul-replicate#82: an empty answer of the source deleted 127,739 keys at the other site."""
+def test_missing_keys_are_not_replicated_as_deletions() -> None:
+    """In hashicorp/consul-replicate#82, an empty response deleted 127,739 keys at the other site."""
 
     async def story(plant):
         north, south = plant["north"], plant["south"]
@@ -121,7 +121,7 @@ def test_what_is_merely_absent_is_deleted_nowhere() -> None:
         await asyncio.sleep(20)
         full = held(south)
         await north.crash()
-        north.engine.store = type(north.engine.store)()  # as a new store that has nothing
+        north.engine.store = type(north.engine.store)()  # a new, empty store
         await north.start()
         await asyncio.sleep(120)
         assert held(south) == held(north) == full
@@ -129,7 +129,7 @@ def test_what_is_merely_absent_is_deleted_nowhere() -> None:
     play([rule("*", TWO)], story)
 
 
-def test_what_was_changed_together_shows_up_together() -> None:
+def test_transaction_is_replicated_atomically() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         puts = [Put(b"recipes/%d" % number, b"1") for number in range(5)]
@@ -138,7 +138,7 @@ def test_what_was_changed_together_shows_up_together() -> None:
         assert len({south.copy.get(put.key).changed for put in puts}) == 1
         plant.cut("north", "south")
         await write(north, *[Put(put.key, b"2") for put in puts])
-        await write(north, Put(puts[3].key, b"3"))  # one of them goes on alone: its set stays whole
+        await write(north, Put(puts[3].key, b"3"))  # one key changes again, but the group stays atomic
         plant.heal()
         await asyncio.sleep(60)
         assert len({south.copy.get(put.key).changed for put in puts}) == 1
@@ -146,7 +146,7 @@ def test_what_was_changed_together_shows_up_together() -> None:
     play([rule("*", TWO)], story)
 
 
-def test_a_set_that_is_written_bit_by_bit_shows_up_as_a_whole() -> None:
+def test_set_written_key_by_key_is_replicated_atomically() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         for part in (b"steps", b"picture", b"limits"):
@@ -160,27 +160,27 @@ def test_a_set_that_is_written_bit_by_bit_shows_up_as_a_whole() -> None:
     play([rule("recipes/*", TWO, together="recipes/{name}/*")], story)
 
 
-def test_content_of_objects_goes_first_and_only_what_is_missing() -> None:
+def test_object_content_is_sent_first_and_only_missing_chunks() -> None:
     shelves = {name: ChunkShelf() for name in TWO}
 
     async def story(plant):
         north, south = plant["north"], plant["south"]
         data = [b"%d" % number * 1000 for number in range(6)]
-        digests = [hashlib.sha256(one).digest() for one in data]
+        digests = [hashlib.sha256(block).digest() for block in data]
         shelves["north"].chunks = dict(zip(digests, data, strict=True))
         shelves["south"].chunks = {digests[0]: data[0]}
         manifest = Manifest(6000, hashlib.sha256(b"".join(data)).digest(), b"".join(digests))
         until_ms = north.clock.wall_ns() // 1_000_000 + 86_400_000
         details = msgspec.msgpack.encode(Details(manifest=manifest, locked_until_ms=until_ms))
-        keep = shelves["south"].keep
+        original_keep = shelves["south"].keep
 
         async def fail_once(digest, chunk):
             assert b"pictures/1" not in held(south)
             if digest == digests[3] and shelves["south"].kept == 2:
                 shelves["south"].kept += 0
-                shelves["south"].keep = keep
+                shelves["south"].keep = original_keep
                 raise SiteSilent("the line fails", may_have_happened=True)
-            await keep(digest, chunk)
+            await original_keep(digest, chunk)
 
         shelves["south"].keep = fail_once
         await write(
@@ -195,7 +195,7 @@ def test_content_of_objects_goes_first_and_only_what_is_missing() -> None:
     play([rule("*", TWO)], story, shelves=shelves)
 
 
-def test_each_site_keeps_its_own_until_somebody_decides() -> None:
+def test_each_site_keeps_its_value_until_the_conflict_is_resolved() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         plant.cut(*TWO)
@@ -205,14 +205,14 @@ def test_each_site_keeps_its_own_until_somebody_decides() -> None:
         await asyncio.sleep(60)
         assert held(north) == {b"recipes/1": b"of north"}
         assert held(south) == {b"recipes/1": b"of south"}
-        assert any("gateway cluster conflicts" in trouble for trouble in north.parts[0].troubles())
-        answer = north.parts[0].answers["conflicts"]
-        (conflict,) = json.loads((await answer("GET", b"", "ann")).body)
+        assert any("gateway cluster conflicts" in warning for warning in north.parts[0].troubles())
+        handler = north.parts[0].answers["conflicts"]
+        (conflict,) = json.loads((await handler("GET", b"", "ann")).body)
         values = {choice["site"]: choice["value"] for choice in conflict["choices"]}
         assert values == {"north": "of north", "south": "of south"}
-        told = await answer("POST", b'{"key": "recipes/1", "site": "west"}', "ann")
-        assert "north, south" in told.fault
-        assert not (await answer("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
+        response = await handler("POST", b'{"key": "recipes/1", "site": "west"}', "ann")
+        assert "north, south" in response.fault
+        assert not (await handler("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
         await asyncio.sleep(60)
         assert held(north) == held(south) == {b"recipes/1": b"of south"}
         assert not north.parts[0].troubles()
@@ -230,7 +230,7 @@ def test_each_site_keeps_its_own_until_somebody_decides() -> None:
         ("set", "[1]", "[1,2]", "[1,3]", "[1,2,3]"),
     ],
 )
-def test_rules_say_what_counts_where_both_changed_it(way, before, of_north, of_south, found) -> None:
+def test_merge_rule_resolves_concurrent_changes(way, before, of_north, of_south, found) -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         await write(north, Put(b"key", before.encode()))
@@ -247,7 +247,7 @@ def test_rules_say_what_counts_where_both_changed_it(way, before, of_north, of_s
     play([rule("*", TWO, both_changed=way)], story)
 
 
-def test_nobody_says_what_is_newest_while_clocks_differ() -> None:
+def test_newest_rule_does_not_merge_while_clocks_differ() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         plant.cut(*TWO)
@@ -259,12 +259,12 @@ def test_nobody_says_what_is_newest_while_clocks_differ() -> None:
         await asyncio.sleep(60)
         assert held(north) == {b"key": b"n"}
         assert held(south) == {b"key": b"s"}
-        assert any("120 s ahead" in trouble for trouble in north.parts[0].troubles())
+        assert any("120 s ahead" in warning for warning in north.parts[0].troubles())
 
     play([rule("*", TWO, both_changed="newest")], story)
 
 
-def test_policies_say_when_keys_go() -> None:
+def test_send_policy_decides_when_keys_are_sent() -> None:
     class Night:
         is_night = False
         sizes = 0
@@ -293,7 +293,7 @@ def test_policies_say_when_keys_go() -> None:
     play([rule("pictures/*", TWO), rule("recipes/*", TWO)], story, send_policy=send_policy)
 
 
-def test_a_set_stays_whole_where_both_sites_changed_it() -> None:
+def test_set_stays_atomic_when_both_sites_changed_it() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         steps, picture = b"recipes/bread/steps", b"recipes/bread/picture"
@@ -306,8 +306,8 @@ def test_a_set_stays_whole_where_both_sites_changed_it() -> None:
         await asyncio.sleep(60)
         assert held(south) == {steps: b"south", picture: b"1"}
         assert held(north) == {steps: b"north", picture: b"north"}
-        answer = south.parts[0].answers["conflicts"]
-        assert not (await answer("POST", b'{"key": "recipes/bread/steps", "site": "north"}', "ann")).fault
+        handler = south.parts[0].answers["conflicts"]
+        assert not (await handler("POST", b'{"key": "recipes/bread/steps", "site": "north"}', "ann")).fault
         await asyncio.sleep(60)
         assert held(south) == held(north) == {steps: b"north", picture: b"north"}
         assert south.copy.get(steps).changed == south.copy.get(picture).changed
@@ -315,7 +315,7 @@ def test_a_set_stays_whole_where_both_sites_changed_it() -> None:
     play([rule("*", TWO)], story)
 
 
-def test_who_decides_for_another_site_has_decided_all_that_belongs_to_the_key() -> None:
+def test_resolving_for_another_site_resolves_the_whole_transaction() -> None:
     class Night:
         is_night = True
 
@@ -323,7 +323,7 @@ def test_who_decides_for_another_site_has_decided_all_that_belongs_to_the_key() 
             return Sending(is_due=self.is_night)
 
         def sent(self, _backlog, **_):
-            """It is all the same."""
+            """Ignore the result."""
 
     send_policy = Night()
 
@@ -335,18 +335,18 @@ def test_who_decides_for_another_site_has_decided_all_that_belongs_to_the_key() 
             await write(site, Put(b"recipes/1", value), Put(b"recipes/2", value))
         plant.heal()
         await asyncio.sleep(60)
-        send_policy.is_night = False  # what changes from here on would wait
+        send_policy.is_night = False  # further changes would be held back
         await asyncio.sleep(5)
-        answer = north.parts[0].answers["conflicts"]
-        assert not (await answer("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
-        told = await answer("POST", b'{"key": "recipes/2", "site": "north"}', "ann")
-        assert told.fault == "recipes/2: no sites have changed this key without knowing of each other"
+        handler = north.parts[0].answers["conflicts"]
+        assert not (await handler("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
+        response = await handler("POST", b'{"key": "recipes/2", "site": "north"}', "ann")
+        assert response.fault == "recipes/2: this key has no conflict"
         assert held(north) == held(south) == {b"recipes/1": b"south", b"recipes/2": b"south"}
 
     play([rule("*", TWO)], story, send_policy=send_policy)
 
 
-def test_what_was_removed_at_once_while_no_agent_ran_is_removed_at_once() -> None:
+def test_deletions_made_without_an_agent_are_replicated_atomically() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         for number in range(5):
@@ -368,7 +368,7 @@ def test_what_was_removed_at_once_while_no_agent_ran_is_removed_at_once() -> Non
     play([rule("*", TWO)], story, send_policy=OneByOne())
 
 
-def test_no_removal_is_forgotten_that_a_restored_site_has_lost() -> None:
+def test_deletion_record_is_kept_if_a_restored_site_has_lost_it() -> None:
     async def story(plant):
         north, south = plant["north"], plant["south"]
         await write(north, Put(b"key", b"a"))
@@ -380,7 +380,7 @@ def test_no_removal_is_forgotten_that_a_restored_site_has_lost() -> None:
             await site.crash()
             site.clock.off_ns += 90 * 86_400 * 10**9
         await south.start()
-        await asyncio.sleep(1)  # its question to the other site is lost
+        await asyncio.sleep(1)  # its request to the other site is lost
         north.engine.store = Store.decode(backup)
         await north.start()
         await asyncio.sleep(120)
@@ -389,7 +389,7 @@ def test_no_removal_is_forgotten_that_a_restored_site_has_lost() -> None:
     play([rule("*", TWO)], story, removals_kept=0)
 
 
-def test_a_clock_that_is_set_back_holds_nothing_back() -> None:
+def test_clock_set_back_does_not_delay_changes() -> None:
     async def story(plant):
         north, south, west = plant["north"], plant["south"], plant["west"]
         plant.cut("north", "west")

@@ -1,4 +1,4 @@
-"""Sites under everything that fails, over seeds; and agents that do one thing wrong: the laws notice."""
+"""Seeded fault simulations of change replication, and mutant agents that the invariants must detect."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ SEEDS = 5
 SEEDS_OF_MUTANTS = 200
 
 
-def test_all_laws_hold_whatever_fails() -> None:
-    assert [found[0] for seed in range(SEEDS) if (found := try_seed(seed))] == []
+def test_invariants_hold_under_faults() -> None:
+    assert [failure[0] for seed in range(SEEDS) if (failure := try_seed(seed))] == []
 
 
 @pytest.mark.long
-def test_all_laws_hold_over_many_seeds() -> None:
-    assert [found[0] for seed in range(SEEDS, 60) if (found := try_seed(seed))] == []
+def test_invariants_hold_over_many_seeds() -> None:
+    assert [failure[0] for seed in range(SEEDS, 60) if (failure := try_seed(seed))] == []
 
 
 def takes_an_older_version_for_a_newer_one(patch) -> None:
-    patch.setattr(versions, "merge", lambda _mine, theirs, _rule, **_: theirs)
+    patch.setattr(versions, "merge", lambda _local, theirs, _rule, **_: theirs)
 
 
 def sends_keys_to_sites_that_their_rule_does_not_name(patch) -> None:
@@ -35,16 +35,16 @@ def sends_keys_to_sites_that_their_rule_does_not_name(patch) -> None:
     every = frozenset(("north", "south", "west"))
     init = KeyRules.__init__
 
-    def forget_places(self, rules, own):
-        init(self, rules, own)
-        for one in self.all:
-            one.at = every
+    def forget_places(self, rules, own_site):
+        init(self, rules, own_site)
+        for key_rule in self.all:
+            key_rule.at = every
 
     patch.setattr(KeyRules, "__init__", forget_places)
 
 
 def sends_each_key_alone(patch) -> None:
-    patch.setattr(ChangeTable, "together_with", lambda _self, key, entry, _lacks: {key: entry})
+    patch.setattr(ChangeTable, "together_with", lambda _self, key, entry, _is_missing: {key: entry})
 
 
 def forgets_removals_that_others_do_not_know(patch) -> None:
@@ -63,21 +63,25 @@ def does_not_know_that_its_store_is_from_a_backup(patch) -> None:
 
 
 def lets_the_other_site_win_where_people_must_decide(patch) -> None:
-    settled = versions._settled
-    patch.setattr(versions, "_settled", lambda changes, rule, **_: settled(changes, "newest", has_time=True))
+    original = versions._settled
+    patch.setattr(versions, "_settled", lambda changes, rule, **_: original(changes, "newest", has_time=True))
 
 
 def gives_up_a_copy_without_asking(patch) -> None:
     async def trust(*_):
-        """Another site will have it."""
+        """Assume that another site has the keys."""
 
     patch.setattr(LocalCopies, "_confirm", trust)
 
 
 def removes_keys_and_keeps_their_records(patch) -> None:
-    """So it takes them for deleted once it shares them again."""
+    """Make a site treat evicted keys as deleted once it shares them again."""
     clearing = copies._clearing
-    patch.setattr(copies, "_clearing", lambda rule: [one for one in clearing(rule) if RECORDS not in one.key])
+    patch.setattr(
+        copies,
+        "_clearing",
+        lambda rule: [operation for operation in clearing(rule) if RECORDS not in operation.key],
+    )
 
     async def nothing(*_):
         return ()
@@ -98,7 +102,7 @@ MUTANTS = (
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda one: one.__name__)
-def test_laws_notice(mutant, monkeypatch) -> None:
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
+def test_mutant_is_detected(mutant, monkeypatch) -> None:
     mutant(monkeypatch)
     assert any(try_seed(seed) for seed in range(SEEDS_OF_MUTANTS))

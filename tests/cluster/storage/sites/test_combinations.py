@@ -1,4 +1,4 @@
-"""The invariants of sites hold for every combination of rule, value kind, merge rule and event."""
+"""The multi-site invariants hold for every combination of rule, value kind, merge rule and event."""
 
 from __future__ import annotations
 
@@ -26,12 +26,18 @@ VALID_RULES = [name for name in RULES if not refusal_of(name, "ask", 2)]
 
 
 def covering_sample() -> list[int]:
-    """Return few seeds: each rule meets both places, and each value kind each merge rule and each event."""
+    """Return a few seeds that pair each rule with both event sites, and each kind with each
+    merge and event.
+    """
     seeds, seen = [], set()
-    for wanted in (3, 2, 1):
-        for seed, each in enumerate(combinations()):
-            pairs = {(each.rule, each.place), (each.kind, each.merge), (each.kind, each.event, each.count)}
-            if len(pairs - seen) >= wanted:
+    for new_pairs_min in (3, 2, 1):
+        for seed, combination in enumerate(combinations()):
+            pairs = {
+                (combination.rule, combination.place),
+                (combination.kind, combination.merge),
+                (combination.kind, combination.event, combination.count),
+            }
+            if len(pairs - seen) >= new_pairs_min:
                 seeds.append(seed)
                 seen |= pairs
     return seeds
@@ -40,17 +46,19 @@ def covering_sample() -> list[int]:
 SAMPLE = covering_sample()
 
 
-def test_every_combination_is_generated_unless_the_configuration_refuses_it() -> None:
+def test_every_valid_combination_is_generated() -> None:
     generated = {combination_of(seed) for seed in range(77, 77 + len(combinations()))}
     for values in itertools.product(RULES, Kind, MERGES, Event, ("north", "south"), (2, 3)):
-        each = Combination(*values)
-        assert (each in generated) == (not refusal_of(each.rule, each.merge, each.count)), each
+        combination = Combination(*values)
+        assert (combination in generated) == (
+            not refusal_of(combination.rule, combination.merge, combination.count)
+        ), combination
     assert len(generated) == len(VALID_RULES) * 3 * 6 * 4 * 2 * 2
-    refused = {"all_or_none-label", "all_or_none-lead", "lead-label", "site_only-wait"}
-    assert RULES.keys() - VALID_RULES == refused
+    rejected = {"all_or_none-label", "all_or_none-lead", "lead-label", "site_only-wait"}
+    assert RULES.keys() - VALID_RULES == rejected
 
 
-def test_the_rules_use_every_choice_that_decides_who_writes_and_when() -> None:
+def test_sample_covers_every_rule_option() -> None:
     rules = [SiteRule.model_validate(combination_of(seed).rule_text()) for seed in SAMPLE]
     assert {rule.both_changed for rule in rules} == {*NAMED_MERGES, SITES[1]}
     assert {rule.all_or_none for rule in rules} == {False, True, "undo"}
@@ -63,7 +71,7 @@ def test_the_rules_use_every_choice_that_decides_who_writes_and_when() -> None:
 
 
 @pytest.mark.parametrize("seed", SAMPLE, ids=lambda seed: f"{seed}-{combination_of(seed)}")
-def test_a_covering_sample(seed: int) -> None:
+def test_invariants_hold_for_a_covering_sample(seed: int) -> None:
     assert play(Trial(combination_of(seed), seed)) > 0
 
 
@@ -84,4 +92,6 @@ def test_rare_cases(seed: int) -> None:
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("shard", range(SHARDS))
 def test_all_combinations(shard: int) -> None:
-    assert [found for seed in range(shard, len(combinations()), SHARDS) if (found := try_seed(seed))] == []
+    assert [
+        failure for seed in range(shard, len(combinations()), SHARDS) if (failure := try_seed(seed))
+    ] == []

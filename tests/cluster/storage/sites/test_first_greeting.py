@@ -1,4 +1,4 @@
-"""Streams begin while a change is being written down."""
+"""Streams that start while a change is still being recorded."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def parts(site):
 
 
 @pytest.mark.parametrize("after_s", [0, 0.5, 1, 1.5, 2, 3, 5])
-def test_a_change_arrives_whose_record_was_on_its_way_to_the_disk(after_s: float) -> None:
+def test_change_arrives_although_its_record_was_being_written(after_s: float) -> None:
     async def main() -> dict[bytes, bytes]:
         async with Plant(1, parts, names=SITES) as plant:
             plant.delay_s = 1

@@ -22,11 +22,11 @@ NOT_HERE = "a/1 may not be stored at south"
 SECRET = b"stays at north\xff"
 
 
-def test_an_upload_that_names_its_key_is_refused_before_the_first_chunk(tmp_path: Path) -> None:
+def test_upload_that_names_its_key_is_rejected_before_the_first_chunk(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         async def put(key: bytes) -> None:
             call = member.stub.PutChunks([PutChunksRequest(data=key)], metadata=(("object-key-bin", key),))
-            assert [answer async for answer in call]
+            assert [response async for response in call]
 
         member.objects.service.guards = RuleGuards([rule_of(**RULE)], "south")
         assert NOT_HERE in await refused(put(b"a/1"), REASON_DENIED)
@@ -36,7 +36,7 @@ def test_an_upload_that_names_its_key_is_refused_before_the_first_chunk(tmp_path
     with_member(tmp_path, scene)
 
 
-def test_a_refused_commit_discards_the_chunks_that_no_object_has(tmp_path: Path) -> None:
+def test_rejected_commit_discards_unreferenced_chunks(tmp_path: Path) -> None:
     async def scene(member: Member) -> None:
         member.objects.service.guards = RuleGuards([rule_of(**RULE)], "south")
         shared = bytes(CHUNK_BYTES)

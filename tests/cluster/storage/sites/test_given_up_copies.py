@@ -1,4 +1,4 @@
-"""A site gives up a copy that nobody uses: never the last one, and nobody takes it for deleted."""
+"""A site evicts an unused copy, but never the last one, and eviction is never mistaken for deletion."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def fill(plant) -> None:
 
 
 async def give_up(site) -> None:
-    """As the policy does."""
+    """Mark the site's copy as unused, as the policy does, and wait for its eviction."""
     await site.engine.change(Put(NEEDLESS + b"recipes/", b""))
     await asyncio.sleep(60)
 
@@ -51,7 +51,7 @@ def service_at(site) -> StorageService:
     return StorageService(engine, site.copy, clock=site.clock, given_up=copies)
 
 
-def test_the_policy_gives_up_a_copy_that_nobody_uses(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_policy_evicts_an_unused_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(adaptive, "UNUSED_HOURS", 4)
     rules = [{"match": "recipes/*", "at": list(SITES), "always_at": ["north"], "policies": ["adaptive"]}]
 
@@ -68,21 +68,21 @@ def test_the_policy_gives_up_a_copy_that_nobody_uses(monkeypatch: pytest.MonkeyP
             counting.cancel()
             assert held(south) == {}
             assert held(north) == held(west) == RECIPES
-            assert "is given up until" in (await ask(south, "explain", b'"recipes/1"'))["lead"][0]["says"]
+            assert "is evicted until" in (await ask(south, "explain", b'"recipes/1"'))["lead"][0]["says"]
             assert not any(site.failures for site in plant.sites.values())
 
     run(main())
 
 
-def test_a_copy_that_is_used_once_a_week_stays() -> None:
-    hours, found = 0, []
+def test_copy_used_once_a_week_is_kept() -> None:
+    hours, eviction_days = 0, []
     for hour in range(1, 24 * 40):
         hours, is_time = adaptive.count_unused(hours, is_used=hour % 168 == 0 and hour < 24 * 30)
-        found += [hour // 24] * is_time
-    assert found == [36, 37, 38, 39]
+        eviction_days += [hour // 24] * is_time
+    assert eviction_days == [36, 37, 38, 39]
 
 
-def test_nothing_goes_to_a_site_without_a_copy_until_a_program_reads(monkeypatch) -> None:
+def test_evicted_copy_receives_nothing_until_a_client_reads(monkeypatch) -> None:
     monkeypatch.setattr(copy_source, "PAGE_KEYS", 2)
 
     async def story(plant) -> None:
@@ -97,7 +97,7 @@ def test_nothing_goes_to_a_site_without_a_copy_until_a_program_reads(monkeypatch
         await asyncio.sleep(120)
         assert held(south) == {b"notes/1": b"n"}
         assert not [key for key, _ in south.copy.range(b"\x00") if key.endswith(tuple(RECIPES))]
-        assert not [one for site in plant.sites.values() for one in site.parts[0].backlogs()]
+        assert not [backlog for site in plant.sites.values() for backlog in site.parts[0].backlogs()]
         read = await service_at(south).Read(messages.ReadRequest(key="recipes/2"), CALL)
         assert read.entry.value == b"b"
         assert held(south) == held(north) == held(west)
@@ -106,12 +106,12 @@ def test_nothing_goes_to_a_site_without_a_copy_until_a_program_reads(monkeypatch
         await north.engine.change(Put(b"recipes/3", b"of north"))
         await asyncio.sleep(30)
         assert held(south) == held(north) == held(west)
-        assert not [one for site in plant.sites.values() for one in site.parts[0].troubles()]
+        assert not [warning for site in plant.sites.values() for warning in site.parts[0].troubles()]
 
     play(RULES, story, names=SITES)
 
 
-def test_no_program_takes_the_keys_for_deleted() -> None:
+def test_clients_do_not_see_evicted_keys_as_deleted() -> None:
     async def story(plant) -> None:
         south = plant["south"]
         service = service_at(south)
@@ -133,20 +133,20 @@ def test_no_program_takes_the_keys_for_deleted() -> None:
     play(RULES, story, names=SITES)
 
 
-def test_a_read_says_where_the_keys_are_while_no_site_answers() -> None:
+def test_read_error_names_the_sites_with_a_copy_while_unreachable() -> None:
     async def story(plant) -> None:
         south = plant["south"]
         await fill(plant)
         await give_up(south)
         plant.cut("south", "north")
         plant.cut("south", "west")
-        with pytest.raises(NoAnswer, match="given up its copy of these keys, which lie at north"):
+        with pytest.raises(NoAnswer, match="given up its copy of these keys, which are stored at north"):
             await service_at(south).Read(messages.ReadRequest(key="recipes/2"), CALL)
-        assert "recipes/* is needed here, and cannot be fetched" in south.parts[0].troubles()[0]
+        assert "recipes/* is needed at this site but cannot be fetched" in south.parts[0].troubles()[0]
         plant.heal()
         plant.cut("south", "north")
         await asyncio.sleep(10)
-        assert held(south) == RECIPES  # west has one too
+        assert held(south) == RECIPES  # fetched from west, which also has a copy
         assert not south.parts[0].troubles()
 
     play(RULES, story, names=SITES)
@@ -177,7 +177,7 @@ async def with_older_versions(plant) -> None:
 
 
 @pytest.mark.parametrize("trouble", [only_here, cut_off, in_conflict, with_a_lease, with_older_versions])
-def test_the_last_copy_of_anything_stays(trouble) -> None:
+def test_last_copy_of_any_data_is_not_evicted(trouble) -> None:
     async def story(plant) -> None:
         await fill(plant)
         await trouble(plant)
@@ -189,7 +189,7 @@ def test_the_last_copy_of_anything_stays(trouble) -> None:
     play(RULES, story, names=SITES)
 
 
-def test_sites_whose_rules_differ_do_not_rely_on_each_other() -> None:
+def test_copy_is_not_evicted_if_the_sites_rules_differ() -> None:
     async def story(plant) -> None:
         await fill(plant)
         plant["north"].parts[0]._rules.all[0].always_at = ("south",)
@@ -199,7 +199,7 @@ def test_sites_whose_rules_differ_do_not_rely_on_each_other() -> None:
     play(RULES, story, names=SITES)
 
 
-def test_a_site_that_always_has_a_copy_keeps_it_and_fetches_one_that_it_gave_up_before() -> None:
+def test_site_that_must_have_a_copy_keeps_or_refetches_it() -> None:
     rules = list(RULES)
 
     async def story(plant) -> None:
@@ -216,7 +216,7 @@ def test_a_site_that_always_has_a_copy_keeps_it_and_fetches_one_that_it_gave_up_
     play(rules, story, names=SITES)
 
 
-def test_objects_come_back_with_their_content() -> None:
+def test_refetched_objects_include_their_content() -> None:
     shelves = {name: ChunkShelf() for name in SITES}
     digest = hashlib.sha256(b"picture").digest()
     manifest = Manifest(7, digest, digest)

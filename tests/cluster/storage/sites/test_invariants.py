@@ -1,4 +1,4 @@
-"""Each invariant notices a history that violates it, and a faulty agent in the simulator."""
+"""Each invariant detects a history that violates it, and a faulty agent in the simulator."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def remove_everywhere(history: History, *, at_s: float) -> None:
     history.final = {site: {} for site in BOTH}
 
 
-def test_a_removal_needs_a_deletion_that_is_newer_and_was_not_refused() -> None:
+def test_removal_requires_a_newer_deletion_that_was_not_rejected() -> None:
     history = history_of()
     deletion = write(history, None, at_s=2)
     assert not violations(history)
@@ -65,7 +65,7 @@ def test_a_removal_needs_a_deletion_that_is_newer_and_was_not_refused() -> None:
 
 
 @pytest.mark.parametrize("value", [b"b", None])
-def test_a_restored_site_must_not_take_back_what_another_site_has(value: bytes | None) -> None:
+def test_restored_site_must_not_revert_a_write_that_another_site_has(value: bytes | None) -> None:
     history = history_of()
     write(history, value, at_s=2)
     history.losses.append(Loss("north", 1.5, 3))
@@ -75,10 +75,10 @@ def test_a_restored_site_must_not_take_back_what_another_site_has(value: bytes |
     assert not violations(history)
 
 
-def test_a_write_that_waited_is_not_set_aside() -> None:
-    lead = {"lead": "north", "take_over": "automatic", "witness": "west"}
+def test_write_confirmed_under_wait_must_not_be_set_aside() -> None:
+    lead_settings = {"lead": "north", "take_over": "automatic", "witness": "west"}
     for send, expected in (("later", set()), ("wait", {"only_deletions_delete"})):
-        history = history_of(send=send, **lead)
+        history = history_of(send=send, **lead_settings)
         remove_everywhere(history, at_s=2)
         assert violations(history).keys() == {"only_deletions_delete"}
         history.set_aside.add(KEY)
@@ -111,7 +111,7 @@ def test_a_secret_must_not_be_on_another_disk() -> None:
 
 
 @pytest.mark.parametrize("value", [b"b", None])
-def test_a_kept_key_must_not_change_before_its_time(value: bytes | None) -> None:
+def test_key_under_keep_must_not_change_before_it_expires(value: bytes | None) -> None:
     for at_s, expected in ((1.001, {"keep_holds_from_the_write"}), (62, set())):
         history = history_of(keep="1m")
         write(history, value, at_s=at_s)
@@ -159,7 +159,7 @@ class IgnoresNever(Trial):
 
 
 class LocksLater(Trial):
-    """Programs write without the lock of `keep`, which the agent adds afterwards."""
+    """Clients write without the `keep` lock, which the agent adds afterwards."""
 
     def engine(self, site):
         return site.engine
@@ -169,12 +169,12 @@ class StopsAtAStuckKey(Trial):
     """A site sends nothing while another one lacks the stuck key."""
 
     def parts(self, site):
-        async def ask(other, request, **options):
+        async def delayed_ask(other, request, **options):
             if self.recorder.read(site.own, b"data/stuck") and not self.recorder.history.probes:
                 await asyncio.sleep(15)
             return await type(site).ask(site, other, request, **options)
 
-        site.ask = ask
+        site.ask = delayed_ask
         return super().parts(site)
 
 
@@ -190,7 +190,7 @@ class StopsAtAStuckKey(Trial):
         (StopsAtAStuckKey, "later", Kind.KEY, "stuck_keys_delay_no_other"),
     ],
 )
-def test_the_simulator_notices_a_faulty_agent(faulty, rule: str, kind: Kind, invariant: str) -> None:
+def test_simulator_detects_a_faulty_agent(faulty, rule: str, kind: Kind, invariant: str) -> None:
     combination = Combination(rule, kind, "sum", Event.REPLACEMENT, "north", 2)
     for seed in range(30):
         try:
@@ -201,7 +201,7 @@ def test_the_simulator_notices_a_faulty_agent(faulty, rule: str, kind: Kind, inv
     pytest.fail(f"no seed violated {invariant}")
 
 
-def test_an_operator_may_choose_a_replaced_value_only_where_its_successor_is_unknown() -> None:
+def test_operator_may_choose_a_replaced_value_only_if_successor_is_unknown() -> None:
     history = history_of()
     write(history, b"b", at_s=2)
     history.final = {site: {KEY: Stored(b"a")} for site in BOTH}
@@ -211,7 +211,7 @@ def test_an_operator_may_choose_a_replaced_value_only_where_its_successor_is_unk
     assert not violations(history)
 
 
-def test_the_step_of_a_refused_deletion_must_be_undone_unless_its_disk_is_lost() -> None:
+def test_step_of_rejected_deletion_must_be_undone_unless_its_disk_is_lost() -> None:
     history = history_of(all_or_none="undo")
     history.writes.append(Write("north", KEY, None, history.rules[0], 2, 9, Result.REFUSED))
     history.transitions.append(Transition("south", KEY, b"a", None, 3))

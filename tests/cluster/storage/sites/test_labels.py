@@ -1,4 +1,4 @@
-"""A label of a key says whether its writer waits for another site, whether it goes later, or never."""
+"""A key's label decides whether the writer waits for another site, or the key is sent later or never."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_label_decides_whether_other_sites_have_a_key(send, policies) -> None:
             north, south = plant["north"], plant["south"]
             programs = engine_of(north, rule)
             await programs.change(labelled(b"notes/1", b"a", urgency="alarm"))
-            assert held(south)[b"notes/1"] == b"a"  # before its writer goes on
+            assert held(south)[b"notes/1"] == b"a"  # before the write returns
             await programs.change(labelled(b"notes/2", b"b", urgency=1))
             assert held(south)[b"notes/2"] == b"b"
             await programs.change(labelled(b"notes/3", b"c", urgency="private"))
@@ -51,21 +51,21 @@ def test_a_label_decides_whether_other_sites_have_a_key(send, policies) -> None:
             await programs.change(labelled(b"notes/5", b"e", urgency="other"))
             assert (b"notes/5" in held(south)) == (send == "wait")
             await asyncio.sleep(30)
-            there = {b"notes/1", b"notes/2", b"notes/4", *([b"notes/5"] if send != "never" else [])}
-            assert set(held(south)) == there
+            expected_keys = {b"notes/1", b"notes/2", b"notes/4", *([b"notes/5"] if send != "never" else [])}
+            assert set(held(south)) == expected_keys
             plant.cut(*AT)
-            with pytest.raises(GatewayError, match="nothing was written: no other site answers"):
+            with pytest.raises(GatewayError, match="nothing was written: no other site that may store"):
                 await programs.change(labelled(b"notes/1", b"x", urgency="alarm"))
             await programs.change(labelled(b"notes/4", b"x", urgency="info"))
             assert north.engine.store.get(b"notes/4").value == b"x"
-            says = await ask(north, "explain", b'"notes/1"')
-            assert "by urgency: wait for alarm, 1; later for info; never for private" in str(says)
+            explanation = await ask(north, "explain", b'"notes/1"')
+            assert "by urgency: wait for alarm, 1; later for info; never for private" in str(explanation)
             assert not any(site.failures for site in plant.sites.values())
 
     run(main())
 
 
-def test_what_is_private_stays_until_its_label_says_otherwise() -> None:
+def test_private_key_stays_local_until_its_label_changes() -> None:
     rule = {"match": "notes/*", "at": AT, "send_by": BY_URGENCY}
 
     async def main() -> None:
@@ -81,7 +81,7 @@ def test_what_is_private_stays_until_its_label_says_otherwise() -> None:
             assert held(south) == {b"notes/1": b"open"}
             await north.crash()
             await north.start()
-            await south.engine.change(Put(b"notes/1", b"south"))  # both changed it
+            await south.engine.change(Put(b"notes/1", b"south"))  # a concurrent change
             await asyncio.sleep(90)
             assert held(south) == {b"notes/1": b"south"}
             assert held(north) == {b"notes/1": b"secret", b"notes/2": b"secret"}

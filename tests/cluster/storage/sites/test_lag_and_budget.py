@@ -1,4 +1,4 @@
-"""Warnings about copies that are behind, budgets that count objects, and paused copies that are in use."""
+"""Warnings about lagging copies, budgets that count objects, and paused copies that are in use."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_stuck_copy_is_reported_at_both_sites_without_an_rpo():
     plant.play(story)
 
 
-def test_a_copy_behind_a_failed_line_becomes_stale(monkeypatch):
+def test_copy_becomes_stale_while_the_link_is_down(monkeypatch):
     monkeypatch.setattr(lag_watch, "STALE_S", 80.0)
     plant = MonitoredPlant([RULE])
 
@@ -65,8 +65,9 @@ def test_a_copy_behind_a_failed_line_becomes_stale(monkeypatch):
     plant.play(story)
 
 
-def test_objects_count_against_a_budget_also_after_a_restart():
-    plant = MonitoredPlant([{**RULE, "policies": ["cost"]}], line={"price": 1e5, "budget": 1})  # for 10 kB
+def test_objects_count_against_a_budget_even_after_a_restart():
+    # enough for 10 kB
+    plant = MonitoredPlant([{**RULE, "policies": ["cost"]}], line={"price": 1e5, "budget": 1})
 
     async def story():
         await plant.upload("north", b"a/1", b"1" * 6000)
@@ -80,7 +81,7 @@ def test_objects_count_against_a_budget_also_after_a_restart():
         await asyncio.sleep(10)
         assert list(held(plant["south"])) == [b"a/1", b"a/small"]
         assert len(plant.disks["south"].chunks) == 1
-        assert any("cost more than is left of the budget" in text for text in plant.warnings("north"))
+        assert any("cost more than the remaining budget" in text for text in plant.warnings("north"))
         explained = msgspec.json.decode((await plant.ask("north", "explain", body=b'"a/2"')).body)
         assert explained["sites"][0]["backlog"]["size"] > 6000
         report = msgspec.json.decode((await plant.ask("north", "report")).body)
@@ -118,7 +119,7 @@ def test_any_access_resumes_a_paused_copy(first, end, resumes):
     plant.play(story)
 
 
-def test_a_conflict_cannot_be_resolved_for_a_site_that_is_off():
+def test_conflict_cannot_be_resolved_for_a_site_that_is_down():
     plant = MonitoredPlant([RULE])
 
     async def story():
@@ -128,7 +129,7 @@ def test_a_conflict_cannot_be_resolved_for_a_site_that_is_off():
         await plant["south"].crash()
         started_s = asyncio.get_running_loop().time()
         response = await plant.ask("north", "conflicts", "POST", b'{"key": "a/1", "site": "south"}')
-        assert "south does not answer" in response.fault
+        assert "south does not respond" in response.fault
         assert "Nothing was changed" in response.fault
         assert asyncio.get_running_loop().time() == started_s
 

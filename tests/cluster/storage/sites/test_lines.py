@@ -1,4 +1,4 @@
-"""Sites that speak over real sockets, with certificates, and lines that fail."""
+"""Sites that communicate over real sockets with certificates, including link failures."""
 
 from __future__ import annotations
 
@@ -57,14 +57,14 @@ class Site:
         return self.listener.bound
 
     def speak(self, tasks, **others):
-        ways = {name: [Way("line", (place,))] if place else [] for name, place in others.items()}
-        self.lines = Lines(self.name, ways, clock=SystemClock(), tls=self.client)
+        links = {name: [Way("line", (address,))] if address else [] for name, address in others.items()}
+        self.lines = Lines(self.name, links, clock=SystemClock(), tls=self.client)
         self.lines.handlers = {Say: self.say}
         tasks.append(asyncio.create_task(self.lines.run()))
 
 
 async def until(condition):
-    while not condition():  # noqa: ASYNC110 - nobody tells
+    while not condition():  # noqa: ASYNC110 - there is no event to await
         await asyncio.sleep(0.01)
 
 
@@ -82,44 +82,44 @@ def run(main, *sites):
     asyncio.run(all_of_it())
 
 
-def test_questions_pass_both_ways_over_one_connection(tmp_path) -> None:
+def test_requests_pass_both_ways_over_one_connection(tmp_path) -> None:
     authority = Authority(tmp_path, "ca")
     north, south = Site("north", authority, tmp_path), Site("south", authority, tmp_path)
 
     async def main(tasks, north, south):
-        place = await south.listen(tasks)
-        south.speak(tasks, north=None)  # it cannot reach north, and need not
-        north.speak(tasks, south=place)
+        address = await south.listen(tasks)
+        south.speak(tasks, north=None)  # south has no address for north, and needs none
+        north.speak(tasks, south=address)
         assert await north.lines.ask("south", Say("a" * 3_000_000)) == Text("south heard 3000000")
         assert await south.lines.ask("north", Say("b"), urgency=Urgency.URGENT) == Text("north heard 1")
         with pytest.raises(SiteRefused, match="we will not"):
             await north.lines.ask("south", Say("no"))
-        with pytest.raises(SiteSilent) as silent:
+        with pytest.raises(SiteSilent) as raised:
             await north.lines.ask("south", Say("slow", 60), within_s=0.3)
-        assert silent.value.may_have_happened
+        assert raised.value.may_have_happened
         await until(lambda: north.lines.figures("south").round_trip_s)
         assert abs(north.lines.figures("south").clock_ahead_s) < 1
         assert len(south.listener.connections) == 1
-        # The line fails in the middle, and comes again
-        asking = asyncio.create_task(north.lines.ask("south", Say("slow", 60)))
+        # The connection drops during a request, and is re-established.
+        pending = asyncio.create_task(north.lines.ask("south", Say("slow", 60)))
         await until(lambda: len(south.heard) == 4)
         next(iter(south.listener.connections)).drop("the test")
         with pytest.raises(SiteSilent):
-            await asking
+            await pending
         assert await north.lines.ask("south", Say("again")) == Text("south heard 5")
 
     run(main, north, south)
 
 
-def test_a_certificate_of_another_site_opens_nothing(tmp_path) -> None:
+def test_certificate_of_another_site_is_rejected(tmp_path) -> None:
     authority = Authority(tmp_path, "ca")
     north, south, west = (Site(name, authority, tmp_path) for name in ("north", "south", "west"))
 
     async def main(tasks, north, south, west):
-        place = await south.listen(tasks)
+        address = await south.listen(tasks)
         south.speak(tasks, north=None)
-        west.name = "north"  # says so, with the certificate of west
-        west.speak(tasks, south=place)
+        west.name = "north"  # claims to be north, with west's certificate
+        west.speak(tasks, south=address)
         await until(lambda: "certificate" in west.lines.neighbours["south"].trouble)
         with pytest.raises(SiteSilent, match=r"certificate for site\.west, expected site\.north") as no:
             await west.lines.ask("south", Say("a"), within_s=0.1)
@@ -129,14 +129,14 @@ def test_a_certificate_of_another_site_opens_nothing(tmp_path) -> None:
     run(main, north, south, west)
 
 
-def test_both_connect_at_once_and_one_connection_stays(tmp_path) -> None:
+def test_simultaneous_connects_leave_one_connection(tmp_path) -> None:
     authority = Authority(tmp_path, "ca")
     north, south = Site("north", authority, tmp_path), Site("south", authority, tmp_path)
 
     async def main(tasks, north, south):
-        here, there = await north.listen(tasks), await south.listen(tasks)
-        north.speak(tasks, south=there)
-        south.speak(tasks, north=here)
+        north_address, south_address = await north.listen(tasks), await south.listen(tasks)
+        north.speak(tasks, south=south_address)
+        south.speak(tasks, north=north_address)
         for _ in range(50):
             assert await north.lines.ask("south", Say("a")) == Text("south heard 1")
             assert await south.lines.ask("north", Say("a")) == Text("north heard 1")
@@ -146,26 +146,24 @@ def test_both_connect_at_once_and_one_connection_stays(tmp_path) -> None:
     run(main, north, south)
 
 
-def test_a_line_that_delivers_one_way_only_counts_as_failed_at_both_ends(
-    tmp_path, monkeypatch, caplog
-) -> None:
+def test_one_way_link_counts_as_failed_at_both_ends(tmp_path, monkeypatch, caplog) -> None:
     authority = Authority(tmp_path, "ca")
     north, south = Site("north", authority, tmp_path), Site("south", authority, tmp_path)
 
     async def main(tasks, north, south):
-        place = await south.listen(tasks)
+        address = await south.listen(tasks)
         south.speak(tasks, north=None)
-        north.speak(tasks, south=place)
+        north.speak(tasks, south=address)
         assert await north.lines.ask("south", Say("a")) == Text("south heard 1")
         link = north.lines.neighbours["south"].link
-        monkeypatch.setattr(link.session, "receive", lambda *_: [])  # what south says arrives no more
+        monkeypatch.setattr(link.session, "receive", lambda *_: [])  # drop everything that south sends
         monkeypatch.setattr(north.lines.neighbours["south"], "ways", ())
         monkeypatch.setattr(line_session, "SILENCE_NS", 10**9)
-        with pytest.raises(SiteSilent, match="not a word for 1 s") as silent:
+        with pytest.raises(SiteSilent, match="no data received for 1 s") as raised:
             await north.lines.ask("south", Say("b"))
-        assert silent.value.may_have_happened
+        assert raised.value.may_have_happened
         await until(lambda: not south.lines.is_reached("north"))
         assert not north.lines.is_reached("south")
-        assert caplog.messages.count("another site is not reached any more") == 2
+        assert caplog.messages.count("connection to another site lost") == 2
 
     run(main, north, south)

@@ -1,4 +1,6 @@
-"""Three real sites, and the one that leads is lost: another one goes on with all that was confirmed."""
+"""Failover among three real sites: when the leader is lost, another site continues with all
+confirmed writes.
+"""
 
 from __future__ import annotations
 
@@ -31,12 +33,12 @@ RULES = [
 
 
 def batches(site: RealSite) -> dict[str, str]:
-    said = site.cluster("get", "batches/*", "--json")
-    found = [json.loads(line) for line in said.splitlines() if line[:1] == "{"]
-    return {one["key"]: one["value"] for one in found}
+    output = site.cluster("get", "batches/*", "--json")
+    records = [json.loads(line) for line in output.splitlines() if line[:1] == "{"]
+    return {record["key"]: record["value"] for record in records}
 
 
-def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> None:
+def test_failover_keeps_all_confirmed_writes(tmp_path: Path) -> None:
     with RealSites(tmp_path, ("north", "south", "west"), rules=RULES) as sites:
         north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
         until(lambda: "put is done" in north.cluster("put", "batches/0", "north"), "that north leads")
@@ -67,7 +69,7 @@ def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> Non
         )
         assert time.monotonic() - lost_s < patience(60)
         assert set(confirmed) <= batches(south).keys(), "a confirmed batch is lost"
-        for gateway in north.members.gateways.values():  # it comes back, and follows
+        for gateway in north.members.gateways.values():  # north returns as a follower
             gateway.start()
         for storage in north.storages.values():
             storage.start()

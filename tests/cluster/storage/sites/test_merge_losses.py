@@ -1,4 +1,4 @@
-"""A merge keeps each value or lists it, and a decision that cannot take effect is refused."""
+"""A merge keeps or lists every value, and a resolution that cannot take effect is rejected."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def written(side, by, origin, now_ms, *values):
 
 
 def merged(by, before, north, south):
-    """South writes later. Both sites must reach the same result."""
+    """Merge north's writes with south's later ones, checking that both sites reach the same result."""
     base = written(Side(Version(), Content()), by, "west", 100, *before)
     first, second = written(base, by, "north", 200, *north), written(base, by, "south", 300, *south)
     result = versions.merge(first, second, by, has_time=False)
@@ -80,7 +80,7 @@ def test_a_value_that_cannot_be_merged_is_listed(by, before, north, south, shown
         assert (chosen.content.value, lost(chosen, by)) == (expected, [])
 
 
-def test_a_merge_by_the_previous_release_is_corrected_by_a_version_that_covers_it() -> None:
+def test_merge_by_previous_release_is_corrected_by_a_covering_version() -> None:
     right = merged("fields", [], ['{"a":1}'], ['{"b":2}'])
     seen = {origin: number for origin, number in right.version.seen.items() if origin != versions.UNITED}
     old = Side(Version(seen, right.version.paths), Content(b'{"b":2}'))
@@ -132,7 +132,7 @@ async def write_apart(plant, *values):
 
 
 @pytest.mark.parametrize("by", ["ask", "north", "fields"])
-def test_identical_kept_values_are_no_conflict(by) -> None:
+def test_identical_values_under_keep_are_not_a_conflict(by) -> None:
     async def main() -> None:
         async with plant_with(
             [{"match": "*", "at": ["north", "south"], "keep": "1d", "both_changed": by}]
@@ -146,18 +146,18 @@ def test_identical_kept_values_are_no_conflict(by) -> None:
     run(main())
 
 
-def test_resolve_is_refused_while_the_other_value_is_kept() -> None:
+def test_resolve_is_rejected_while_the_losing_value_is_under_keep() -> None:
     async def resolve(site, winner):
-        [answer] = [part.answers["conflicts"] for part in site.parts if "conflicts" in part.answers]
-        return await answer("POST", json.dumps({"key": "k", "site": winner}).encode(), "test")
+        [handler] = [part.answers["conflicts"] for part in site.parts if "conflicts" in part.answers]
+        return await handler("POST", json.dumps({"key": "k", "site": winner}).encode(), "test")
 
     async def main() -> None:
         async with plant_with([{"match": "*", "at": ["north", "south"], "keep": "1h"}]) as plant:
             north, south = plant["north"], plant["south"]
             await write_apart(plant, b"N", b"S")
             for winner, loser in (("north", "south"), ("south", "north")):
-                fault = (await resolve(north, winner)).fault
-                assert f"the value at {loser} cannot be replaced: the rule * keeps it until 20" in fault
+                error = (await resolve(north, winner)).fault
+                assert f"the value at {loser} cannot be replaced: the rule * keeps it until 20" in error
             await pass_time(plant, 2)
             assert not (await resolve(north, "south")).fault
             await sleep(60)
@@ -167,7 +167,7 @@ def test_resolve_is_refused_while_the_other_value_is_kept() -> None:
 
 
 @pytest.mark.parametrize("by", ["north", "newest", "fields", "set"])
-def test_an_unrecorded_write_in_a_backup_is_listed_and_does_not_beat_its_successor(by) -> None:
+def test_unrecorded_write_in_a_backup_is_listed_and_loses_to_its_successor(by) -> None:
     old, new = (b"[1,2]", b"[2,3]") if by == "set" else (b'{"a":1}', b'{"a":2}')
 
     async def story(_plant, north, south):
@@ -183,8 +183,8 @@ def test_an_unrecorded_write_in_a_backup_is_listed_and_does_not_beat_its_success
         await sleep(60)
         assert held(south) == {b"k": new}
         assert list(await conflicts(north)) == list(await conflicts(south)) == ["k"]
-        answer = south.parts[0].answers["conflicts"]
-        assert not (await answer("POST", b'{"key": "k", "site": "south"}', "test")).fault
+        handler = south.parts[0].answers["conflicts"]
+        assert not (await handler("POST", b'{"key": "k", "site": "south"}', "test")).fault
         await sleep(30)
         assert (held(north), held(south), warnings(north)) == ({b"k": new}, {b"k": new}, "")
 

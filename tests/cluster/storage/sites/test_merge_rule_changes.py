@@ -18,7 +18,7 @@ IN_PARTS = ["fields", "set", "sum"]
 
 
 class Site:
-    """One key at one site."""
+    """The state of one key at one site."""
 
     def __init__(self, name: str, rule: str) -> None:
         self.name, self.rule, self.side = name, rule, Side(Version(), Content())
@@ -48,7 +48,7 @@ def sites_of(rule: str, other_rule: str) -> tuple[Site, Site]:
 
 
 @pytest.mark.parametrize("rule", IN_PARTS)
-def test_a_version_that_returns_from_a_site_with_a_whole_rule_changes_nothing(rule: str) -> None:
+def test_version_returned_by_a_whole_value_site_changes_nothing(rule: str) -> None:
     north, south = sites_of(rule, "newest")
     north.hear(south)
     assert north.value == {"a": 1, "b": 2, "c": 3}
@@ -59,7 +59,7 @@ def test_a_version_that_returns_from_a_site_with_a_whole_rule_changes_nothing(ru
 
 @pytest.mark.parametrize("rule", IN_PARTS)
 @pytest.mark.parametrize("is_concurrent", [False, True])
-def test_a_site_that_changes_its_rule_to_parts_keeps_the_other_fields(rule: str, is_concurrent: bool) -> None:
+def test_switch_to_a_per_field_rule_keeps_the_other_fields(rule: str, is_concurrent: bool) -> None:
     north, south = sites_of(rule, "newest")
     south.side = versions.in_form_of("newest", south.side)  # as the previous release stored it
     south.rule = rule
@@ -72,13 +72,13 @@ def test_a_site_that_changes_its_rule_to_parts_keeps_the_other_fields(rule: str,
 
 
 @pytest.mark.parametrize("rule", IN_PARTS)
-def test_sites_keep_all_fields_and_converge_while_they_change_their_rules(rule: str) -> None:
+def test_sites_keep_all_fields_and_converge_during_rule_changes(rule: str) -> None:
     for seed in range(30):
         change_rules(rule, seed)
 
 
 def change_rules(rule: str, seed: int) -> None:
-    """Three sites write and merge at random, and change their rule one at a time."""
+    """Let three sites write and merge at random while they change their rule one at a time."""
     chance = random.Random(seed)
     old, new = chance.sample([rule, chance.choice(["newest", "south"])], 2)
     sites = [Site(name, old) for name in ("north", "south", "west")]
@@ -101,11 +101,11 @@ def change_rules(rule: str, seed: int) -> None:
         for other in sites:
             site.hear(other)
     assert sites[0].value == sites[1].value == sites[2].value, seed
-    # A whole value does not say what was added, so `sum` counts all of it beside a concurrent change.
+    # A whole value does not record increments, so `sum` adds all of it to a concurrent change.
     assert sites[0].value["c"] == 3 or rule == "sum", seed
 
 
-def test_the_first_additions_after_a_change_to_sum_count_the_old_value_once() -> None:
+def test_first_additions_after_a_switch_to_sum_count_the_old_value_once() -> None:
     async def story(plant, north, south):
         await stream_sites.write(north, Put(b"count", b"10"))
         await asyncio.sleep(5)

@@ -1,4 +1,4 @@
-"""A merge never carries private content away, deletes without a deletion, or loses a field silently."""
+"""A merge never leaks private content, removes a key without a deletion, or silently loses a field."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_private_content_neither_leaves_nor_is_overwritten(both_changed) -> None
     play([rule(at=THREE, send_by=BY_LABEL, both_changed=both_changed)], story, names=THREE)
 
 
-def test_fields_that_were_recorded_before_they_became_private_stay_here() -> None:
+def test_fields_recorded_before_they_became_private_are_not_sent() -> None:
     async def story(plant, north, south):
         plant.cut("north", "south")
         await write(north, *labelled(b"note", SECRET, urgency="private"))
@@ -73,7 +73,7 @@ def test_fields_that_were_recorded_before_they_became_private_stay_here() -> Non
     play([rule(both_changed="set")], story)
 
 
-def test_a_key_that_is_removed_while_no_rule_shares_it_comes_back() -> None:
+def test_key_deleted_while_no_rule_shares_it_is_restored() -> None:
     async def story(plant, north, south):
         await write(north, Put(b"a", b"1"), Put(b"b", b"2"))
         await sleep(5)
@@ -160,7 +160,7 @@ def test_only_a_rule_that_needs_the_time_warns_about_the_clock(both_changed, war
 
 
 @pytest.mark.parametrize("both_changed", ["fields", "set", "sum"])
-def test_an_object_keeps_its_manifest_beside_a_later_change_of_a_field(both_changed) -> None:
+def test_object_keeps_its_manifest_despite_a_later_field_change(both_changed) -> None:
     async def story(plant, north, south):
         await write(north, Put(b"k", b'{"a": 1}'))
         await sleep(5)

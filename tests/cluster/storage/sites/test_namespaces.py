@@ -1,7 +1,7 @@
-"""Three real clusters, each in a network of its own, with delayed lines and programs that write all the time.
+"""Three real clusters in separate network namespaces, with delayed links and continuous client writes.
 
-North has three members with the embedded store, south keeps its keys in etcd, west is the witness. First the
-gateway that speaks for north is drained, then north is lost.
+North has three members with the embedded store, south stores its keys in etcd, and west is the witness. First
+the gateway that is north's agent is drained, then north is lost.
 """
 
 from __future__ import annotations
@@ -56,10 +56,10 @@ RESULTS = {"done": Result.CONFIRMED, "unknown": Result.UNKNOWN}
 
 
 class Program:
-    """`load.py` in the network of a site."""
+    """A `load.py` process in the network namespace of a site."""
 
     def __init__(self, name: str, site: RealSite, number: int, before: tuple[str, ...], folder: Path) -> None:
-        """`number`: the member that it calls."""
+        """Start the load generator against member `number`."""
         storage = site.storages[number]
         secret = re.search(r"secret: (\S+)", storage.app("add", APPLICATION, "--may", "read,write *"))[1]
         self._python = [*before, sys.executable]
@@ -72,15 +72,17 @@ class Program:
             self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, **self._options)
 
     def writes(self, prefix: str = "", *, after_ns: int = 0) -> list[dict[str, Any]]:
-        """Those that have their answer."""
-        found = map(json.loads, self._file.read_text().split("\n")[:-1])
-        return [one for one in found if one["key"].startswith(prefix) and one["begin"] > after_ns]
+        """Return the writes that have completed."""
+        records = map(json.loads, self._file.read_text().split("\n")[:-1])
+        return [
+            record for record in records if record["key"].startswith(prefix) and record["begin"] > after_ns
+        ]
 
     def done(self, prefix: str, *, after_ns: int = 0) -> list[dict[str, Any]]:
-        return [one for one in self.writes(prefix, after_ns=after_ns) if one["outcome"] == "done"]
+        return [record for record in self.writes(prefix, after_ns=after_ns) if record["outcome"] == "done"]
 
     def await_orders(self, count: int, *, within_s: float = 90) -> None:
-        """So many more."""
+        """Wait for `count` more confirmed orders."""
         now_ns = time.monotonic_ns()
         until(
             lambda: len(self.done("orders/", after_ns=now_ns)) >= count,
@@ -93,7 +95,7 @@ class Program:
         return json.loads(subprocess.check_output([*self._python, "-c", LIST, *self._call], **self._options))
 
     def end(self) -> None:
-        """Once the calls that are under way have their answers."""
+        """Stop the load generator once its calls in flight have completed."""
         self._process.communicate(timeout=patience(120))
 
     def close(self) -> None:
@@ -104,7 +106,7 @@ class Program:
 def check_invariants(
     sites: RealSites, programs: Sequence[Program], before: dict[str, str], final: dict[str, str]
 ) -> None:
-    """Check the run as south saw it; north stays lost. `before`: the keys of south just before the loss."""
+    """Check the run as south saw it; north stays lost. `before` holds south's keys just before the loss."""
     history = History(sites.rules, secrets={Secret(PICTURE.encode(), frozenset({"north"}))})
     for program in programs:
         for record in program.writes():
@@ -125,7 +127,7 @@ def check_invariants(
     for old, new in (({}, before), (before, final)):
         for name in old.keys() | new.keys():
             if old.get(name) != new.get(name):
-                values = [held[name].encode() if name in held else None for held in (old, new)]
+                values = [snapshot[name].encode() if name in snapshot else None for snapshot in (old, new)]
                 history.transitions.append(Transition("south", name.encode(), *values, now_s))
     history.final["south"] = {key.encode(): Stored(value.encode()) for key, value in final.items()}
     for name in ("south", "west"):
@@ -137,19 +139,21 @@ def check_invariants(
 
 @pytest.fixture
 def networks() -> Iterator[tuple[Network, Background]]:
-    with network(NUMBERS.values()) as made, closing(Background()) as switch:
-        made.enter(switch)
-        yield made, switch
+    with network(NUMBERS.values()) as namespaces, closing(Background()) as switch:
+        namespaces.enter(switch)
+        yield namespaces, switch
 
 
 def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: Path) -> None:
-    made, switch = networks
+    namespaces, switch = networks
     porcupine, lines = Porcupine(tmp_path), dict[FarLine, set[str]]()
-    before = {name: made.before(number) for name, number in NUMBERS.items()}
+    before = {name: namespaces.before(number) for name, number in NUMBERS.items()}
 
-    def way(here: str, there: str, port: int) -> str:
-        line = FarLine(port, switch, delay_s=DELAY_S, host=made.host(NUMBERS[there]), listen=f"{SUBNET}.254")
-        lines[line] = {here, there}
+    def link_address(source: str, target: str, port: int) -> str:
+        line = FarLine(
+            port, switch, delay_s=DELAY_S, host=namespaces.host(NUMBERS[target]), listen=f"{SUBNET}.254"
+        )
+        lines[line] = {source, target}
         return line.address
 
     with ExitStack() as stack:
@@ -160,8 +164,8 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
             list(NUMBERS),
             count={"north": 3, "south": 1, "west": 1},
             rules=RULES,
-            ways=way,
-            hosts={name: made.host(number) for name, number in NUMBERS.items()},
+            ways=link_address,
+            hosts={name: namespaces.host(number) for name, number in NUMBERS.items()},
             before=before,
             storage={"south": on_etcd},
         )
@@ -169,12 +173,12 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         sites.start()
         north, south = sites["north"], sites["south"]
         until(
-            lambda: len(re.findall(r"(?<!not) reached for", north.cluster("sites"))) == 2,
-            "the lines",
+            lambda: len(re.findall(r"connected for", north.cluster("sites"))) == 2,
+            "the links",
             within_s=90,
         )
         until(lambda: re.search(r"orders/\* +north", south.cluster("leads")), "that south knows who leads")
-        speaker = int(re.search(r"member (\d) speaks", north.cluster("sites"))[1])
+        speaker = int(re.search(r"represented by member (\d)", north.cluster("sites"))[1])
         at_north = stack.enter_context(closing(Program("north", north, speaker, before["north"], tmp_path)))
         at_south = stack.enter_context(closing(Program("south", south, 1, before["south"], tmp_path)))
         programs = at_north, at_south
@@ -186,11 +190,12 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         north.cluster("drain", number=speaker)
         other = speaker % 3 + 1
         until(
-            lambda: re.search(rf"member [^{speaker}] speaks", north.cluster("sites", number=other)), "an heir"
+            lambda: re.search(rf"represented by member [^{speaker}]", north.cluster("sites", number=other)),
+            "an heir",
         )
         for program in programs:
             program.await_orders(20)
-        failed = [one for program in programs for one in program.writes() if "error" in one]
+        failed = [record for program in programs for record in program.writes() if "error" in record]
         assert not failed, "a call failed while a gateway was drained"
 
         before_loss = at_south.values()
@@ -206,24 +211,26 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         final = at_south.values()
 
     check_invariants(sites, programs, before_loss, final)
-    kept = final.keys()
+    surviving = final.keys()
     recovery_s = (at_south.done("orders/", after_ns=stopped_ns)[0]["end"] - lost_ns) / 1e9
-    lacking = [one["end"] for one in at_north.done("notes/") if one["key"] not in kept]
-    lacking_s = (lost_ns - min([lost_ns, *lacking])) / 1e9
-    print(f"recovery time {recovery_s:.1f} s, recovery point {lacking_s:.2f} s, {len(kept)} keys")
+    lost_ends_ns = [record["end"] for record in at_north.done("notes/") if record["key"] not in surviving]
+    lacking_s = (lost_ns - min([lost_ns, *lost_ends_ns])) / 1e9
+    print(f"recovery time {recovery_s:.1f} s, recovery point {lacking_s:.2f} s, {len(surviving)} keys")
     assert recovery_s <= RTO_S
     assert lacking_s <= RPO_S
-    assert {"released/bread", "pictures/1"} & kept == {"released/bread"}
-    orders = [one for program in programs for one in program.done("orders/")]
-    assert {one["key"] for one in orders} <= kept, "a confirmed order is lost"
-    assert not [one for one in at_south.writes("notes/") if "error" in one], "south did not work alone"
+    assert {"released/bread", "pictures/1"} & surviving == {"released/bread"}
+    orders = [record for program in programs for record in program.done("orders/")]
+    assert {record["key"] for record in orders} <= surviving, "a confirmed order is lost"
+    assert not [record for record in at_south.writes("notes/") if "error" in record], (
+        "south did not work alone"
+    )
     history = [
-        one
+        record
         for program in programs
-        for one in program.writes(REGISTER)
-        if one["outcome"] in {"done", "unknown"}
+        for record in program.writes(REGISTER)
+        if record["outcome"] in {"done", "unknown"}
     ]
-    # The write that north's program was killed in may have been made.
+    # The write that was in flight when north's client was killed may have been applied.
     last = at_north.writes("notes/")[-1]
     history.append({"value": f"north {last['key'].rpartition('/')[2]}", "begin": last["begin"]})
     assert len(history) > 10

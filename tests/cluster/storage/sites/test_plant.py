@@ -1,4 +1,4 @@
-"""The sites that others are tested with: what they ask arrives, and does not where a line is cut."""
+"""Self-test of the simulated sites: requests arrive unless a link is cut."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ def adding(_site):
     return [SimpleNamespace(handlers={Add: add}, run=lambda: asyncio.sleep(1e6))]
 
 
-def test_questions_arrive_unless_a_line_is_cut() -> None:
+def test_requests_arrive_unless_a_link_is_cut() -> None:
     async def main() -> None:
         async with Plant(1, adding) as plant:
             north = plant["north"]
             assert await north.ask("south", Add(1, 2)) == Sum(3)
             plant.cut("south", "north", one_way=True)
-            with pytest.raises(SiteSilent) as silent:
+            with pytest.raises(SiteSilent) as raised:
                 await north.ask("south", Add(1, 2))
-            assert silent.value.may_have_happened
+            assert raised.value.may_have_happened
             plant.heal()
             await plant["south"].crash()
             with pytest.raises(SiteSilent):

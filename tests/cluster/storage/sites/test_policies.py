@@ -1,4 +1,4 @@
-"""What the policies decide is what the stream does, and `explain` says why."""
+"""The change stream follows the policies' decisions, and `explain` gives the reasons."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
 from tests.virtual_time import run
 
 
-def test_changes_wait_for_a_cheaper_line_as_long_as_the_rpo_allows() -> None:
+def test_changes_wait_for_a_cheaper_link_as_long_as_the_rpo_allows() -> None:
     rules = [
         {"match": "alarms/*", "at": AT, "priority": "urgent", "policies": ["cost"]},
         {"match": "*", "at": AT, "rpo": "4h", "policies": ["cost"]},
@@ -34,7 +34,7 @@ def test_changes_wait_for_a_cheaper_line_as_long_as_the_rpo_allows() -> None:
             await asyncio.sleep(20)
             assert held(south) == {b"alarms/1": b"a"}
             cost = verdicts(await ask(north, "explain", b'"recipes/1"'))["cost"]
-            assert cost["says"] == "waits for a cheaper line"
+            assert cost["says"] == "waiting for a cheaper network link"
             assert cost["figures"]["price of lte"] == 4
             await pass_time(plant, 3.3)
             assert held(south) == {b"alarms/1": b"a", b"recipes/1": b"a"}
@@ -49,7 +49,7 @@ def test_changes_wait_for_a_cheaper_line_as_long_as_the_rpo_allows() -> None:
     run(main())
 
 
-def test_a_copy_rests_where_nobody_reads_until_somebody_does() -> None:
+def test_unread_copy_is_paused_until_it_is_read() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive"]}]
 
     async def main() -> None:
@@ -60,9 +60,9 @@ def test_a_copy_rests_where_nobody_reads_until_somebody_does() -> None:
                 await pass_time(plant, 1)
             resting = held(south)[b"recipes/1"]
             assert resting != held(north)[b"recipes/1"]
-            says = verdicts(await ask(north, "explain", b'"recipes/*"'))["adaptive"]
-            assert says["says"].startswith("rests")
-            assert says["rivals"]["no copy"] < says["rivals"]["a copy always"]
+            verdict = verdicts(await ask(north, "explain", b'"recipes/*"'))["adaptive"]
+            assert verdict["says"].startswith("rests")
+            assert verdict["rivals"]["no copy"] < verdict["rivals"]["a copy always"]
             reads = UseCounter(["recipes/*"], south.engine, member="1", run="a")
             reads.read(b"recipes/1", 1000)
             counting = asyncio.create_task(reads.run())
@@ -75,8 +75,8 @@ def test_a_copy_rests_where_nobody_reads_until_somebody_does() -> None:
 
 
 @pytest.mark.long
-def test_recipes_of_a_shift_are_there_before_it_begins() -> None:
-    """Nobody reads them in other shifts. They change at any time."""
+def test_recipes_of_a_shift_are_replicated_before_it_begins() -> None:
+    """They are not read in other shifts, and change at any time."""
     rules = [{"match": "recipes/*", "at": AT, "policies": ["predictive"]}]
 
     async def main() -> None:
@@ -96,13 +96,13 @@ def test_recipes_of_a_shift_are_there_before_it_begins() -> None:
                 for site in plant.sites.values():
                     site.clock.off_ns += 3600 * 10**9
                 await asyncio.sleep(12)
-            assert not fresh[0]  # nobody could know
+            assert not fresh[0]  # nothing has been learned yet
             assert sum(fresh[-7:]) >= 6, fresh
 
     run(main())
 
 
-def test_figures_that_cannot_be_change_nothing_and_are_told_once() -> None:
+def test_invalid_measurements_are_ignored_and_reported_once() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["cost", "adaptive"]}]
 
     async def main() -> None:
@@ -114,13 +114,14 @@ def test_figures_that_cannot_be_change_nothing_and_are_told_once() -> None:
                 await plant["south"].ask("north", UseHere({"recipes/*": -(10**9)}, {}, {}))
                 before = await ask(north, "explain", b'"recipes/1"')
             assert verdicts(before)["cost"]["says"] == "over line, now"
-            assert len([one for one in policies.troubles() if "it is not used" in one]) == 3  # two speeds
+            # two are link speeds
+            assert len([warning for warning in policies.troubles() if "the value is ignored" in warning]) == 3
 
     run(main())
 
 
 @pytest.mark.long
-def test_settings_are_judged_by_how_late_changes_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tuner_measures_replication_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["auto_tune"]}]
 
     async def main() -> None:
@@ -131,14 +132,14 @@ def test_settings_are_judged_by_how_late_changes_arrive(monkeypatch: pytest.Monk
                 await north.engine.change(Put(b"recipes/%d" % number, b"a"))
                 await asyncio.sleep(0.1)
             assert 2 <= len(measured) <= 3  # a period takes 20 s
-            assert all(0.05 <= delay_s < 1 for delay_s in measured)  # changes are gathered for 50 ms
-            says = verdicts(await ask(north, "explain", b'"recipes/*"'))["auto_tune"]
-            assert says["says"] == "about 256 changes in a message"
+            assert all(0.05 <= delay_s < 1 for delay_s in measured)  # changes are batched for 50 ms
+            verdict = verdicts(await ask(north, "explain", b'"recipes/*"'))["auto_tune"]
+            assert verdict["says"] == "about 256 changes per message"
 
     run(main())
 
 
-def test_what_is_learned_outlives_the_agent() -> None:
+def test_learned_state_survives_an_agent_restart() -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive", "auto_tune"]}]
 
     async def main() -> None:
@@ -159,7 +160,7 @@ def test_what_is_learned_outlives_the_agent() -> None:
     run(main())
 
 
-def test_the_site_leads_whose_programs_write_most() -> None:
+def test_leadership_moves_to_the_site_with_the_most_writes() -> None:
     rules = [{"match": "orders/*", "at": AT, "lead": "north", "policies": ["latency"]}]
 
     async def main() -> None:
@@ -174,9 +175,9 @@ def test_the_site_leads_whose_programs_write_most() -> None:
                     writes.write(b"orders/1")
                 await pass_time(plant, 1)
             counting.cancel()
-            says = (await ask(north, "explain", b'"orders/1"'))["lead"][0]
-            assert says["says"] == "south leads, south is the nearest"
-            assert says["rivals"]["south"] < says["rivals"]["north"]
+            verdict = (await ask(north, "explain", b'"orders/1"'))["lead"][0]
+            assert verdict["says"] == "south leads, south is the nearest"
+            assert verdict["rivals"]["south"] < verdict["rivals"]["north"]
             with pytest.raises(GatewayError, match="by way of south, which leads these keys"):
                 await north.engine.change(Put(b"orders/1", b"b"))
             await south.engine.change(Put(b"orders/1", b"b"))
@@ -187,21 +188,21 @@ def test_the_site_leads_whose_programs_write_most() -> None:
 
 
 @pytest.mark.parametrize("together", ["", "recipes/{name}/*"])
-def test_no_recipe_is_ever_seen_in_part_where_a_rule_wants_it_whole(together) -> None:
-    """Its keys are written one after the other, and the line fails again and again."""
+def test_set_under_together_is_never_partially_visible(together) -> None:
+    """Its keys are written one at a time, and the link fails repeatedly."""
 
     async def main() -> int:
         halves = 0
         async with plant_with([{"match": "recipes/*", "at": AT, "together": together}]) as plant:
             north, south = plant["north"], plant["south"]
             for number in range(9):
-                begin = b"recipes/%d/" % number
+                prefix = b"recipes/%d/" % number
                 for at, key in enumerate((b"text", b"picture", b"limits")):
-                    await north.engine.change(Put(begin + key, b"a"))
+                    await north.engine.change(Put(prefix + key, b"a"))
                     await asyncio.sleep(0.3)
                     if at == number % 3:
                         plant.cut("north", "south")
-                        halves += sum([name.startswith(begin) for name in held(south)]) in {1, 2}
+                        halves += sum([name.startswith(prefix) for name in held(south)]) in {1, 2}
                 await asyncio.sleep(2)
                 plant.heal()
                 await asyncio.sleep(2)

@@ -1,4 +1,4 @@
-"""Real sites give up a copy and fetch it, and follow an analyst behind a real broker."""
+"""Real sites evict and refetch a copy, and follow the advice of an analyst behind a real broker."""
 
 from __future__ import annotations
 
@@ -24,25 +24,27 @@ BOTH = ["north", "south"]
 
 
 def give_up(site: RealSite) -> None:
-    """As the policy does after eight days."""
+    """Evict the site's copy, as the policy does after eight days."""
 
     def is_given_up() -> bool:
         site.put(NEEDLESS + b"recipes/", b"")
-        return "is given up until" in site.cluster("explain", "recipes/bread")
+        return "is evicted until" in site.cluster("explain", "recipes/bread")
 
-    before = site.storages[1].log.count("a copy is given up")
+    before = site.storages[1].log.count("copy evicted")
     until(is_given_up, lambda: site.storages[1].log)
-    until(lambda: site.storages[1].log.count("a copy is given up") > before, lambda: site.storages[1].log)
+    until(lambda: site.storages[1].log.count("copy evicted") > before, lambda: site.storages[1].log)
 
 
-def test_a_copy_is_given_up_and_comes_back_for_people_and_programs(tmp_path: Path) -> None:
+def test_evicted_copy_is_refetched_for_the_command_line_and_for_clients(tmp_path: Path) -> None:
     rule = {"match": "recipes/*", "at": BOTH, "always_at": ["north"], "policies": ["adaptive"]}
     with RealSites(tmp_path, rules=[rule]) as sites:
         north, south = sites["north"], sites["south"]
         north.cluster("put", "recipes/bread", "42")
         until(lambda: south.cluster("get", "recipes/bread").startswith("42"), "the copy")
         give_up(south)
-        assert "which lie at north. It is fetched now: try again" in south.cluster("get", "recipes/bread")
+        assert "which are stored at north. It is being fetched: try again" in south.cluster(
+            "get", "recipes/bread"
+        )
         until(lambda: south.cluster("get", "recipes/bread").startswith("42"), "the copy again")
         give_up(south)
         storage = north.storages[1]
@@ -50,24 +52,31 @@ def test_a_copy_is_given_up_and_comes_back_for_people_and_programs(tmp_path: Pat
             Uploader([storage.address], storage.metadata).upload("recipes/film", Content(1, 3_000_000))
         )
         with south.storages[1].channel() as channel:
-            found = StorageServiceStub(channel).Query(messages.QueryRequest(), timeout=patience(30))
-        assert {entry.address.key for entry in found.entries} == {"recipes/bread", "recipes/film"}
+            response = StorageServiceStub(channel).Query(messages.QueryRequest(), timeout=patience(30))
+        assert {entry.address.key for entry in response.entries} == {"recipes/bread", "recipes/film"}
         assert north.cluster("get", "recipes/bread").startswith("42")
 
 
 @pytest.mark.interop
-def test_an_analyst_behind_a_broker_chooses_the_class(tmp_path: Path) -> None:
-    asked = []
+def test_analyst_behind_a_broker_chooses_the_send_class(tmp_path: Path) -> None:
+    requests = []
 
-    def answer(client: mqtt.Client, _data: object, message: mqtt.MQTTMessage) -> None:
-        asked.append(json.loads(message.payload))
-        said = {"id": asked[-1]["id"], "value": 0, "low": 0, "high": 0, "confidence": 1, "choice": "wait"}
-        client.publish(f"{message.topic}/answer", json.dumps(said), qos=1)
+    def on_message(client: mqtt.Client, _data: object, message: mqtt.MQTTMessage) -> None:
+        requests.append(json.loads(message.payload))
+        advice = {
+            "id": requests[-1]["id"],
+            "value": 0,
+            "low": 0,
+            "high": 0,
+            "confidence": 1,
+            "choice": "wait",
+        }
+        client.publish(f"{message.topic}/answer", json.dumps(advice), qos=1)
 
     with mosquitto(tmp_path) as broker:
         analyst = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2)
         analyst.on_connect = lambda *_: analyst.subscribe("plant/+/analyze", qos=1)
-        analyst.on_message = answer
+        analyst.on_message = on_message
         analyst.connect(LOOPBACK, broker.port)
         analyst.loop_start()
         sections = {
@@ -78,13 +87,16 @@ def test_an_analyst_behind_a_broker_chooses_the_class(tmp_path: Path) -> None:
         try:
             with RealSites(tmp_path, rules=[rule], sections=sections) as sites:
                 north, south = sites["north"], sites["south"]
-                advised = "send: wait; as the analyst advises"
+                advised = "send: wait; as advised by the analyst"
                 until(lambda: advised in north.cluster("explain", "notes/1"), lambda: north.storages[1].log)
-                assert (asked[0]["tag"], asked[0]["choices"]) == ("sites/lag/notes/*", ["later", "wait"])
+                assert (requests[0]["tag"], requests[0]["choices"]) == (
+                    "sites/lag/notes/*",
+                    ["later", "wait"],
+                )
                 south.storages[1].kill()
-                until(lambda: "not reached" in north.cluster("sites"), "the loss")
-                assert "no other site answers" in north.cluster("put", "notes/1", "a")
+                until(lambda: "unreachable" in north.cluster("sites"), "the loss")
+                assert "no other site that may store" in north.cluster("put", "notes/1", "a")
         finally:
             analyst.disconnect()
-            with contextlib.suppress(AttributeError):  # paho's thread may end just then
+            with contextlib.suppress(AttributeError):  # paho's thread may be exiting at that moment
                 analyst.loop_stop()

@@ -1,4 +1,4 @@
-"""Data stays as long as its rule says, goes in time, and the report finds what does not."""
+"""Data is retained and deleted as its rule requires, and the report finds violations."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ RULES = [
 ]
 
 
-def test_pictures_stay_in_the_building_and_nobody_removes_them_before_their_time() -> None:
+def test_data_stays_at_its_sites_and_follows_keep_and_delete_after() -> None:
     async def main() -> None:
         async with plant_with(RULES) as plant:
             north, south = plant["north"], plant["south"]
@@ -65,8 +65,8 @@ def test_nothing_is_removed_while_the_clock_is_wrong() -> None:
     run(main())
 
 
-def test_the_report_finds_what_is_against_a_rule() -> None:
-    """In whatever way it got there: past the guards, and past the stream."""
+def test_report_finds_rule_violations() -> None:
+    """This includes data that bypassed the guards and the change stream."""
 
     async def main() -> None:
         async with plant_with(RULES) as plant:
@@ -79,13 +79,13 @@ def test_the_report_finds_what_is_against_a_rule() -> None:
             await asyncio.sleep(10)
             await plant["west"].crash()
             report = await ask(north, "report")
-            found = {
-                (site["site"], one["key"]): (one["found"], one["expected"])
+            violations = {
+                (site["site"], example["key"]): (example["found"], example["expected"])
                 for site in report["sites"]
                 for rule in site["rules"]
-                for one in rule["examples"]
+                for example in rule["examples"]
             }
-            assert found == {
+            assert violations == {
                 ("north", "pictures/1"): ("removed after 10 s", "kept for 10 d"),
                 ("south", "pictures/2"): ("at south", "at north only"),
             }
@@ -94,7 +94,7 @@ def test_the_report_finds_what_is_against_a_rule() -> None:
     run(main())
 
 
-def test_another_agent_goes_on_with_what_it_finds() -> None:
+def test_retention_continues_after_an_agent_restart() -> None:
     async def main() -> None:
         async with plant_with(RULES) as plant:
             north = plant["north"]
@@ -110,10 +110,10 @@ def test_another_agent_goes_on_with_what_it_finds() -> None:
 
 
 def everywhere(monkeypatch):
-    whole = KeyRules.of
+    original = KeyRules.of
 
     def of(self, key):
-        rule = whole(self, key)
+        rule = original(self, key)
         if rule is not None:
             rule.at = frozenset(ALL)
         return rule
@@ -135,7 +135,7 @@ BREAKS = {
 
 
 @pytest.mark.parametrize("law", BREAKS)
-def test_a_law_that_does_not_hold_is_noticed(law, monkeypatch) -> None:
+def test_report_detects_each_broken_enforcement(law, monkeypatch) -> None:
     async def main() -> int:
         async with plant_with(RULES) as plant:
             north = plant["north"]

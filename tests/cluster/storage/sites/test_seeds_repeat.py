@@ -1,4 +1,4 @@
-"""A seed of the simulated sites decides everything, so that a violation can be looked at again."""
+"""Site simulations are fully determined by their seed, so that a violation can be reproduced."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ SEEDS = range(8)
 
 
 def traffic(trial: str, seed: int) -> tuple[int, int]:
-    """How many messages left, and a checksum of when, from where and to where."""
+    """Return the number of messages sent, and a checksum of their times, senders and recipients."""
     travel, left = Plant.travel, []
 
-    async def noted(self, sender, to):
+    async def recording_travel(self, sender, to):
         left.append((asyncio.get_running_loop().time(), sender, to))
         await travel(self, sender, to)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Plant, "travel", noted)
+        patch.setattr(Plant, "travel", recording_travel)
         assert try_sites(seed, trial=trial) is None
     assert left
     return len(left), zlib.crc32(repr(left).encode())
@@ -33,7 +33,7 @@ def traffic(trial: str, seed: int) -> tuple[int, int]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("trial", TRIALS)
-def test_also_in_a_process_whose_sets_have_another_order(trial: str) -> None:
+def test_runs_are_identical_under_different_hash_seeds(trial: str) -> None:
     first, second = [
         subprocess.run(
             [sys.executable, "-m", __name__, trial],

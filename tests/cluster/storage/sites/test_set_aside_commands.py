@@ -17,7 +17,7 @@ def test_writes_of_a_deposed_leader_are_recovered_and_dismissed(tmp_path: Path) 
         tmp_path, rules=[{"match": "orders/*", "at": ["north", "south"], "lead": "north"}]
     ) as sites:
         north, south = sites["north"], sites["south"]
-        until(lambda: "copied here" in south.cluster("leads"), "the copy")
+        until(lambda: "replicated to this site" in south.cluster("leads"), "the copy")
         south.storages[1].kill()
         for key in ("orders/1", "orders/2"):
             until(lambda key=key: "done" in north.cluster("put", key, "500 bolts"), "the write")

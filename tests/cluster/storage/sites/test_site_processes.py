@@ -1,4 +1,4 @@
-"""Two real sites find each other, and another member goes on when the one fails that speaks for its site."""
+"""Two real sites connect to each other, and recover when a site's agent fails."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ pytestmark = pytest.mark.kills
 
 
 def explained(site) -> str:
-    """What the policies say, once the other site has confirmed everything."""
-    until(lambda: "has all of them" in site.cluster("explain", "recipes/bread"), "the last change")
+    """Return the output of `explain` once the other site has acknowledged all changes."""
+    until(lambda: "up to date" in site.cluster("explain", "recipes/bread"), "the last change")
     return site.cluster("explain", "recipes/bread")
 
 
-def test_sites_reach_each_other_also_after_their_speaker_was_killed(tmp_path: Path) -> None:
+def test_sites_reconnect_after_their_agent_was_killed(tmp_path: Path) -> None:
     with RealSites(tmp_path, rules=[{"match": "recipes/*", "at": ["north", "south"]}]) as sites:
         north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
 
         def is_reached() -> bool:
-            return re.search(r"south +line .*reached for", north.cluster("sites")) is not None
+            return re.search(r"south +line .*connected for", north.cluster("sites")) is not None
 
         until(is_reached, lambda: f"south: {north.cluster('sites')} {north.storages[1].log}")
         assert "north: member 1 speaks for it" in north.cluster("sites")
@@ -34,13 +34,13 @@ def test_sites_reach_each_other_also_after_their_speaker_was_killed(tmp_path: Pa
         until(lambda: south.cluster("get", "recipes/bread").startswith("42"), "the recipe at the other site")
         south.storages[1].kill()
         south.cluster("put", "recipes/bread", "43")
-        until(lambda: "not reached" in north.cluster("sites"), "the loss")
+        until(lambda: "unreachable" in north.cluster("sites"), "the loss")
         south.storages[1].start()
         until(is_reached, "south again")
         until(lambda: north.cluster("get", "recipes/bread").startswith("43"), "what changed meanwhile")
         assert "own" not in south.cluster("get", "*")
-        assert "all data lies as the rules say" in south.cluster("report")
-        assert re.search(r"north: has all of them\n +compliance +may lie at north, south", explained(south))
+        assert "all data is stored according to the rules" in south.cluster("report")
+        assert re.search(r"north: up to date\n +compliance +may be stored at north, south", explained(south))
         recorder.check()
 
 
@@ -49,11 +49,11 @@ def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> Non
     rule = {"match": "released/*", "at": ["north", "south"], "all_or_none": True}
     with RealSites(tmp_path, rules=[rule]) as sites:
         north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
-        until(lambda: "reached for" in north.cluster("sites"), "the other site")
+        until(lambda: "connected for" in north.cluster("sites"), "the other site")
         until(lambda: "done" in north.cluster("put", "released/bread", "42"), "the first one")
         until(lambda: south.cluster("get", "released/bread").startswith("42"), "the recipe at the other site")
-        assert "no write waits for another site" in south.cluster("settle")
-        assert "found no promise north-1-1" in south.cluster("settle", "north-1-1", "drop")
+        assert "no write is waiting for another site" in south.cluster("settle")
+        assert "no undecided promise north-1-1" in south.cluster("settle", "north-1-1", "drop")
         audit = "".join(
             file.read_text() for file in (south.members.gateways[1].state / "audit").glob("access-*")
         )
@@ -66,11 +66,11 @@ def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
-def test_people_decide_where_both_sites_changed_a_key(tmp_path: Path) -> None:
+def test_operator_resolves_a_conflict(tmp_path: Path) -> None:
     with RealSites(tmp_path, rules=[{"match": "recipes/*", "at": ["north", "south"]}]) as sites:
         north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
-        until(lambda: "reached for" in north.cluster("sites"), "the other site")
-        assert "no key waits for a decision" in north.cluster("conflicts")
+        until(lambda: "connected for" in north.cluster("sites"), "the other site")
+        assert "no conflicts" in north.cluster("conflicts")
         south.storages[1].kill()
         north.cluster("put", "recipes/bread", "180 degrees")
         south.cluster("put", "recipes/bread", "190 degrees")
@@ -83,25 +83,25 @@ def test_people_decide_where_both_sites_changed_a_key(tmp_path: Path) -> None:
         )
         assert "what south has counts" in north.cluster("resolve", "recipes/bread", "south")
         until(lambda: north.cluster("get", "recipes/bread").startswith("190 degrees"), "the decision")
-        assert "no key waits for a decision" in north.cluster("conflicts")
+        assert "no conflicts" in north.cluster("conflicts")
         recorder.check()
 
 
 @pytest.mark.long
-def test_a_site_takes_over_from_one_that_is_lost(tmp_path: Path) -> None:
+def test_manual_failover_and_give_back(tmp_path: Path) -> None:
     with RealSites(
         tmp_path, rules=[{"match": "orders/*", "at": ["north", "south"], "lead": "north"}]
     ) as sites:
         north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
-        until(lambda: "reached for" in south.cluster("sites").replace("not reached", ""), "the other site")
+        until(lambda: "connected for" in south.cluster("sites").replace("unreachable", ""), "the other site")
         assert "done" in south.cluster("put", "orders/1", "b")
         assert north.cluster("get", "orders/1").startswith("b")
         north.cluster("put", "orders/1", "a")
         until(lambda: south.cluster("get", "orders/1").startswith("a"), "the copy")
         north.storages[1].kill()
-        until(lambda: "not reached" in south.cluster("sites"), "the loss")
-        assert "north leads these keys, and does not answer" in south.cluster("put", "orders/1", "c")
-        assert "north does not answer, and what north wrote" in south.cluster("take-over", "orders/*")
+        until(lambda: "unreachable" in south.cluster("sites"), "the loss")
+        assert "north leads these keys and does not respond" in south.cluster("put", "orders/1", "c")
+        assert "north does not respond, and writes made at north" in south.cluster("take-over", "orders/*")
         assert "south leads orders/*" in south.cluster("take-over", "orders/*", "--yes")
         assert "done" in south.cluster("put", "orders/1", "c")
         north.storages[1].start()
@@ -111,7 +111,7 @@ def test_a_site_takes_over_from_one_that_is_lost(tmp_path: Path) -> None:
         assert "north leads orders/*" in south.cluster("give-back", "orders/*")
         assert "done" in north.cluster("put", "orders/1", "d")
         assert "no program uses this gateway" in south.cluster("drain")
-        until(lambda: "not reached" in north.cluster("sites"), "the site that left")
-        assert "served here again" in south.cluster("drain", "--undo")
+        until(lambda: "unreachable" in north.cluster("sites"), "the site that left")
+        assert "serves programs again" in south.cluster("drain", "--undo")
         until(lambda: south.cluster("get", "orders/1").startswith("d"), "the copy again")
         recorder.check()

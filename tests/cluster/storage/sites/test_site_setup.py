@@ -1,4 +1,4 @@
-"""The first set-up of sites as the manual describes it: certificates, checks of the rules, verification."""
+"""Initial set-up of sites as described in the manual: certificates, rule checks and verification."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ storage: {listen: "127.0.0.1:7410", cert: store.pem, key_file: store.key}
 """
 
 
-def certificates(directory, *words):
-    return gateway("cluster", "certificates", *words, "--dir", str(directory))
+def certificates(directory, *arguments):
+    return gateway("cluster", "certificates", *arguments, "--dir", str(directory))
 
 
 def follow_manual(directory):
     """Run the manual's first command, and return what it prints."""
-    _, *words = shlex.split(re.search(r"```sh\n(.*)\n```", MANUAL.read_text())[1])
-    done = gateway(*[str(directory) if word == "certs" else word for word in words])
+    _, *arguments = shlex.split(re.search(r"```sh\n(.*)\n```", MANUAL.read_text())[1])
+    done = gateway(*[str(directory) if argument == "certs" else argument for argument in arguments])
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -82,10 +82,10 @@ def test_sites_are_added_and_renewed_without_replacing_a_key(tmp_path):
         ([], ["north", "east", "--renew"], "nothing to renew"),
         (["sites.key"], ["east"], "sites.key: is missing"),
         (["north.key"], ["north", "--renew"], "north.key: is missing"),
-        (["sites.pem", "sites.key"], ["east"], "put the CA back"),
+        (["sites.pem", "sites.key"], ["east"], "restore the CA"),
     ],
 )
-def test_a_refused_command_changes_no_file(tmp_path, removed, words, error):
+def test_rejected_command_changes_no_file(tmp_path, removed, words, error):
     follow_manual(tmp_path)
     for name in removed:
         (tmp_path / name).unlink()
@@ -96,7 +96,7 @@ def test_a_refused_command_changes_no_file(tmp_path, removed, words, error):
     assert files_in(tmp_path) == before
 
 
-def test_a_site_is_never_taken_for_the_folder(tmp_path):
+def test_directory_given_as_a_site_name_is_rejected(tmp_path):
     done = gateway("cluster", "certificates", str(tmp_path / "north"), "south")
     assert done.returncode == 2
     assert "--dir" in done.stderr
@@ -143,8 +143,8 @@ def test_real_sites_use_these_certificates_and_verify_their_copies(tmp_path):
         ):
             shutil.copy(certs / source, directory / target)
 
-    def verify(*words):
-        return gateway("cluster", "verify", *words, "--state", str(north.members.gateways[1].state))
+    def verify(*arguments):
+        return gateway("cluster", "verify", *arguments, "--state", str(north.members.gateways[1].state))
 
     def served_certificate():
         context = client_context(
@@ -168,7 +168,7 @@ def test_real_sites_use_these_certificates_and_verify_their_copies(tmp_path):
         until(lambda: verify().returncode == 0, lambda: verify().stdout + verify().stderr)
         result = json.loads(verify("recipes/", "--json", "--repair").stdout)
         assert [(copy["keys"], copy["size"]) for copy in result["rules"][0]["copies"]] == [(2, 300_002)] * 2
-        assert "all sites hold the same keys and values\nall data lies" in south.cluster("report")
+        assert "all sites hold the same keys and values\nall data is stored" in south.cluster("report")
 
         certificates(certs, "north", "--renew")
         install("north")
@@ -179,4 +179,4 @@ def test_real_sites_use_these_certificates_and_verify_their_copies(tmp_path):
         south.storages[1].kill()
         done = verify()
         assert done.returncode == 1
-        assert "south is not verifiable" in done.stdout
+        assert "south cannot be verified" in done.stdout

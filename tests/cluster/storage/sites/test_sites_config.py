@@ -1,4 +1,4 @@
-"""What a configuration says of other sites, and what is refused with its line."""
+"""Validation of the `sites` section, with errors that name their line."""
 
 from __future__ import annotations
 
@@ -41,59 +41,65 @@ def faults_of(directory: Path, rules: str, sites: str = SITES) -> list[str]:
 @pytest.mark.parametrize(
     ("rule", "fault"),
     [
-        ("take_over: automatic, lead: north", "no `witness`, expected a site at a third place"),
+        ("take_over: automatic, lead: north", "no `witness`, expected a site at a third location"),
         ("take_over: automatic, lead: north, witness: south", "south, which has the keys itself"),
         ("take_over: automatic, lead: north, witness: east", "the site east, expected"),
         ("take_over: automatic, witness: west", "automatic without `lead`"),
         ("lead: west", "west, expected one of north, south"),
-        ("lead: north, all_or_none: true", "a site that leads, expected none"),
-        ("lead: north, rto: 1m", "`rto` where people take over, expected take_over: automatic"),
+        ("lead: north, all_or_none: true", "a leading site, expected no `lead`"),
+        ("lead: north, rto: 1m", "`rto` with manual failover, expected take_over: automatic"),
         ("take_over: automatic, lead: north, witness: west, rto: 5s", "5s, expected at least 30s"),
         (
             "send_by: {label: kind, wait: [a], never: [b, a]}",
-            "a, expected each value once: it is in `wait` too",
+            "a, expected each value only once: it is also in `wait`",
         ),
         ("send_by: {label: kind}", "no values, expected `wait`, `later` or `never`"),
-        ("send_by: {label: kind, never: [a]}, lead: north", "labels beside `lead`, expected none"),
+        (
+            "send_by: {label: kind, never: [a]}, lead: north",
+            "`send_by` together with `lead`, expected no `send_by`",
+        ),
         (
             "send_by: {label: kind, never: [a]}, all_or_none: true",
-            "labels beside `all_or_none`, expected none",
+            "`send_by` together with `all_or_none`, expected no `send_by`",
         ),
-        ("rpo: 500ms", "500ms, expected at least 650ms, which changes take to south: 50ms for changes to"),
+        (
+            "rpo: 500ms",
+            "500ms, expected at least 650ms, the time that changes take to reach south: 50ms to collect",
+        ),
         ("rpo: 1m, burst: 20MB", "600ms for a round trip over fibre, 80s for the `burst`"),
         ("rpo: 1s, together: 'a/{name}/*'", "1s, expected at least 1650ms"),
         ("rpo: 1h, send: never", "`rpo` for keys that never leave their site"),
         ("always_at: [west], policies: [adaptive]", "west, expected one of north, south"),
         ("always_at: [south]", "expected policies: [adaptive]"),
-        ("always_at: [south], policies: [adaptive], keep: 1d", "`always_at` beside `keep`"),
-        ("always_at: [south], policies: [adaptive], send: wait", "`always_at` beside `send: wait`"),
-        ("always_at: [south], policies: [adaptive], rpo: 1h", "one site, expected two at least"),
-        ("send_by_analyst: [wait], lead: north", "an analyst beside `lead`"),
-        ("send_by_analyst: [never], send: wait", "never beside `send: wait`"),
+        ("always_at: [south], policies: [adaptive], keep: 1d", "`always_at` together with `keep`"),
+        ("always_at: [south], policies: [adaptive], send: wait", "`always_at` together with `send: wait`"),
+        ("always_at: [south], policies: [adaptive], rpo: 1h", "one site, expected at least two"),
+        ("send_by_analyst: [wait], lead: north", "`send_by_analyst` together with `lead`"),
+        ("send_by_analyst: [never], send: wait", "never together with `send: wait`"),
     ],
 )
-def test_what_sites_cannot_do_is_refused_with_its_line(tmp_path: Path, rule: str, fault: str) -> None:
-    (found,) = faults(tmp_path, rule)
-    assert found.startswith("gateway.yaml:13:")
-    assert fault in found
+def test_invalid_rule_is_rejected_with_its_line(tmp_path: Path, rule: str, fault: str) -> None:
+    (error,) = faults(tmp_path, rule)
+    assert error.startswith("gateway.yaml:13:")
+    assert fault in error
 
 
-def test_a_lead_with_a_witness_is_sound(tmp_path: Path) -> None:
+def test_lead_with_a_witness_is_valid(tmp_path: Path) -> None:
     assert not faults(tmp_path, "take_over: automatic, lead: north, witness: west, rto: 1m")
 
 
-def test_an_rpo_that_the_line_just_keeps_is_sound(tmp_path: Path) -> None:
+def test_rpo_that_the_link_just_meets_is_valid(tmp_path: Path) -> None:
     assert not faults(tmp_path, "rpo: 80650ms, burst: 20MB")
 
 
-def test_the_quickest_line_keeps_the_rpo() -> None:
+def test_rpo_is_checked_against_the_fastest_link() -> None:
     slow, quick = ({"addresses": ["10.2.0.11"], "round_trip": time} for time in ("2s", "20ms"))
     rule = SiteRule(match="a/*", at=["north", "south"], rpo="1s")
     assert rule.rpo_problem("south", OtherSite(lines={"satellite": slow})) is not None
     assert rule.rpo_problem("south", OtherSite(lines={"satellite": slow, "fibre": quick})) is None
 
 
-def test_the_configuration_knows_how_long_changes_gather() -> None:
+def test_configuration_uses_the_real_batching_delays() -> None:
     assert keeper.GATHER_S * 1e9 == GATHER_NS
     assert GATHER_NS + pace.QUIET_MS * 1e6 == TOGETHER_NS
 
@@ -101,39 +107,39 @@ def test_the_configuration_knows_how_long_changes_gather() -> None:
 @pytest.mark.parametrize(
     ("rules", "fault"),
     [
-        (["'a/*', at: [north], send: wait"], "wait for keys that may lie at north only"),
+        (["'a/*', at: [north], send: wait"], "wait for keys that may be stored only at north"),
         (["'a/*', at: []"], "at"),
         (["'a/*', at: [north, east]"], "the site east"),
         (
             ["a/b, at: [north]", "'a/*', at: [north, south], always_at: [south], policies: [adaptive]"],
-            "keys of the rule a/b among those of a/*",
+            "the earlier rule a/b overlapping a/*",
         ),
     ],
 )
-def test_rules_that_leave_data_no_place_are_refused(tmp_path: Path, rules: list[str], fault: str) -> None:
-    (found,) = faults_of(tmp_path, "".join(f"    - {{match: {rule}}}\n" for rule in rules))
-    assert found.startswith(f"gateway.yaml:{12 + len(rules)}:")
-    assert fault in found
+def test_rules_with_impossible_placement_are_rejected(tmp_path: Path, rules: list[str], fault: str) -> None:
+    (error,) = faults_of(tmp_path, "".join(f"    - {{match: {rule}}}\n" for rule in rules))
+    assert error.startswith(f"gateway.yaml:{12 + len(rules)}:")
+    assert fault in error
 
 
-def test_a_cache_needs_the_copy_of_its_site(tmp_path: Path) -> None:
+def test_cache_requires_a_permanent_copy_at_its_site(tmp_path: Path) -> None:
     rule = "    - {match: 'a/*', at: [north, south], always_at: [south], policies: [adaptive]}\n"
     assert not faults_of(tmp_path, rule)
-    (found,) = faults_of(tmp_path, rule + "cache: {}\n")
-    assert "a cache at a site that may give up its copy of a/*" in found
+    (error,) = faults_of(tmp_path, rule + "cache: {}\n")
+    assert "a cache at a site that may evict its copy of a/*" in error
 
 
 def test_commands_from_the_leading_site_need_the_embedded_store(tmp_path: Path) -> None:
-    """With another one both sites would command the device."""
+    """With another engine, both sites would send commands to the device."""
     rule = "    - {match: 'a/*', at: [north, south], lead: north, commands: true}\n"
     assert not faults_of(tmp_path, rule)
     on_etcd = SITES.replace("storage: {", 'storage: {engine: etcd, etcd: {addresses: ["127.0.0.1"]}, ')
-    (found,) = faults_of(tmp_path, rule, on_etcd)
-    assert "`commands` at a site whose keys lie in etcd, expected engine: embedded" in found
+    (error,) = faults_of(tmp_path, rule, on_etcd)
+    assert "`commands` at a site whose keys are stored in etcd, expected engine: embedded" in error
 
 
-def test_the_plan_says_what_two_sites_cannot_do() -> None:
-    """rancher/rancher#30352: of two places the larger one failed, and the rest stood still."""
+def test_plan_states_the_limits_of_two_sites() -> None:
+    """In rancher/rancher#30352, the larger of two locations failed and the other one stalled."""
     rules = [
         {"match": "a/*", "at": ["north", "south"], "all_or_none": True},
         {"match": "b/*", "at": ["north", "south"], "lead": "north"},
@@ -144,6 +150,9 @@ def test_the_plan_says_what_two_sites_cannot_do() -> None:
         {"ca": "a", "cert": "b", "key_file": "c", "others": {"south": {"lines": lines}}, "rules": rules}
     )
     _, two, released, led = sites_lines(section, "north")
-    assert two.startswith("two sites cannot tell a lost site from a lost line")
-    assert released == "a/*: cannot be written while south does not answer"
-    assert led == "b/*: if north is lost, nobody writes them until somebody runs `gateway cluster take-over`"
+    assert two.startswith("two sites cannot distinguish a site failure from a network failure")
+    assert released == "a/*: cannot be written while south does not respond"
+    assert (
+        led == "b/*: if north is lost, these keys cannot be written until an operator runs `gateway cluster "
+        "take-over`"
+    )

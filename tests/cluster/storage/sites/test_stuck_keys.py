@@ -1,4 +1,6 @@
-"""A key that cannot be applied is retried and reported, is not counted as held, and delays no other key."""
+"""A key that cannot be applied is retried and reported, does not count as replicated, and delays no other
+key.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +68,7 @@ async def lost_file(north, _south):
 
 @pytest.mark.parametrize("restarts", ["", "north", "south"])
 @pytest.mark.parametrize("cause", [locked, refused_by_the_store, lost_chunk, lost_file])
-def test_one_key_delays_no_other(cause, restarts) -> None:
+def test_stuck_key_delays_no_other(cause, restarts) -> None:
     async def story(plant, north, south):
         await sleep(5)
         release = await cause(north, south)
@@ -81,7 +83,7 @@ def test_one_key_delays_no_other(cause, restarts) -> None:
         assert north.stream.is_elsewhere(b"later")
         assert not north.stream.is_elsewhere(b"stuck")
         assert [backlog.keys for backlog in north.stream.backlogs()] == [1]
-        assert "stuck does not reach south" in warnings(north)
+        assert "stuck cannot be delivered to south" in warnings(north)
         assert list(await conflicts(north)) == ["stuck"]
         await release()
         await sleep(70)
@@ -105,7 +107,7 @@ def test_keys_of_one_transaction_wait_for_each_other(cause) -> None:
         await write(north, Put(b"c", b"3"))
         await sleep(10)
         assert held(south) == {b"c": b"3"}
-        assert "b does not reach south: it must arrive together with a" in warnings(north)
+        assert "b cannot be delivered to south: it must arrive together with a" in warnings(north)
         await write(south, Delete(guard_of(b"a")))
         north.contents.chunks.update(chunks)
         await sleep(30)
@@ -158,13 +160,13 @@ def test_large_values_never_make_a_message_or_transaction_too_large(sizes, toget
     [Put(b"k" * KEY_BYTES_MAX, b"1"), Put(b"k", json.dumps({"a": "x" * (VALUE_BYTES_MAX - 20)}).encode())],
     ids=["long key", "large record"],
 )
-def test_a_key_whose_record_the_store_refuses_delays_no_other(change) -> None:
+def test_key_whose_record_the_store_rejects_delays_no_other(change) -> None:
     async def story(_plant, north, south):
         await write(north, change)
         await write(north, Put(b"other", b"1"))
         await sleep(10)
         assert held(south) == {b"other": b"1"}
-        assert "does not reach other sites: the store refuses its record" in warnings(north)
+        assert "cannot be delivered to other sites: the store rejected its record" in warnings(north)
         await write(north, Delete(change.key))
         await sleep(5)
         assert warnings(north) == ""
@@ -182,7 +184,7 @@ def test_a_key_whose_record_the_store_refuses_delays_no_other(change) -> None:
     ],
 )
 def test_a_key_waits_until_the_other_site_has_its_rule(theirs) -> None:
-    both = [rule("recipes/*"), rule("alarms/*")]
+    all_rules = [rule("recipes/*"), rule("alarms/*")]
 
     async def story(_plant, north, south):
         await write(north, Put(b"alarms/1", b"a"), Put(b"recipes/1", b"r"))
@@ -191,34 +193,34 @@ def test_a_key_waits_until_the_other_site_has_its_rule(theirs) -> None:
         assert north.stream.accepts("south", b"alarms/1") is False
         assert not north.stream.is_elsewhere(b"alarms/1")
         assert "alarms/* is not sent to south: no rule there shares these keys" in warnings(north)
-        await restart(south, both)
+        await restart(south, all_rules)
         await sleep(10)
         assert held(south) == held(north)
         assert north.stream.is_elsewhere(b"alarms/1")
         assert warnings(north) == ""
 
-    play({"north": both, "south": [both[0], *theirs]}, story)
+    play({"north": all_rules, "south": [all_rules[0], *theirs]}, story)
 
 
-def test_a_value_that_the_other_site_does_not_keep_is_not_held_there() -> None:
+def test_conflicting_value_does_not_count_as_replicated() -> None:
     async def story(plant, north, south):
         await sleep(5)
         plant.cut("north", "south")
         await write(south, Put(b"k", b"south"))
         await write(north, Put(b"k", b"north"))
         await sleep(1)
-        place = north.stream.entry(b"k").record.place
+        position = north.stream.entry(b"k").record.place
         plant.heal()
         for _ in range(4000):
             await sleep(0.01)
             assert not north.stream.holds("south", b"k")
-            assert not north.stream.holds("south", b"k", place)
+            assert not north.stream.holds("south", b"k", position)
         assert list(await conflicts(north)) == ["k"]
 
     play([rule()], story)
 
 
-def test_files_arrive_with_their_content_and_a_comparison_finds_what_is_missing() -> None:
+def test_files_arrive_with_content_and_comparison_restores_missing_content() -> None:
     async def story(_plant, north, south, west):
         content = bytes(range(256)) * 3000
         await write(north, a_file(north, b"manual", content), a_file(north, b"empty", b""))

@@ -1,4 +1,4 @@
-"""Two real sites with state that the last release wrote are upgraded one at a time, and go on writing."""
+"""Two real sites with state from the previous release are upgraded one at a time while they keep writing."""
 
 from __future__ import annotations
 
@@ -43,18 +43,18 @@ class Upgrade:
         self._folder = folder
 
     def put(self, site: str, key: str, value: str) -> None:
-        said = self.sites[site].cluster("put", key, value)
-        assert "is done" in said, f"{key} at {site}: {said}"
+        output = self.sites[site].cluster("put", key, value)
+        assert "is done" in output, f"{key} at {site}: {output}"
 
     def delete(self, site: str, key: str) -> None:
-        said = self.sites[site].cluster("delete", key)
-        assert "is done" in said, f"{key} at {site}: {said}"
+        output = self.sites[site].cluster("delete", key)
+        assert "is done" in output, f"{key} at {site}: {output}"
 
     def put_file(self, site: str, key: str) -> None:
         path = self._folder / "file.bin"
         path.write_bytes(b"\xff\x00" + key.encode() * 20_000)
-        said = self.sites[site].cluster("put", key, "--file", str(path))
-        assert "is done" in said, f"{key} at {site}: {said}"
+        output = self.sites[site].cluster("put", key, "--file", str(path))
+        assert "is done" in output, f"{key} at {site}: {output}"
 
     def upload(self, site: str, key: str) -> None:
         write = self.recorder.upload(site, key, key.encode() * 100_000)
@@ -62,15 +62,18 @@ class Upgrade:
 
     def await_lines(self) -> None:
         for site in self.sites.sites.values():
-            until(lambda site=site: re.search(r"(?<!not) reached for", site.cluster("sites")), "the line")
+            until(
+                lambda site=site: re.search(r"(?<!not) (reached|connected) for", site.cluster("sites")),
+                "the link",
+            )
 
     def await_same_keys(self, prefixes: Iterable[str]) -> None:
-        wanted = tuple(f"{prefix}/".encode() for prefix in prefixes)
+        key_prefixes = tuple(f"{prefix}/".encode() for prefix in prefixes)
 
         def differences() -> set[object]:
-            time.sleep(0.2)  # each look opens two sessions
+            time.sleep(0.2)  # each poll opens two sessions
             north, south = (set(self.recorder.read(name, is_checked=False).items()) for name in BOTH)
-            return {item for item in north ^ south if item[0].startswith(wanted)}
+            return {item for item in north ^ south if item[0].startswith(key_prefixes)}
 
         until(lambda: not differences(), lambda: f"the same keys: {differences()}", within_s=60)
         self.recorder.observe()
@@ -83,7 +86,8 @@ class Upgrade:
             self.delete("north", f"{prefix}/gone")
         self.put("north", "kept/1", "first")
         self.put("north", "home/1", SECRET)
-        for prefix in ("plain", "led"):  # the release sends no content of files and of led objects
+        # the release does not replicate the content of files or of led objects
+        for prefix in ("plain", "led"):
             self.put_file("north", f"{prefix}/old-file")
             self.upload("north", f"{prefix}/old-object")
         self.await_same_keys((*UNLED, *LEADERS, "kept"))
@@ -103,7 +107,7 @@ class Upgrade:
         assert set_aside_at(north).keys() == {"moved/unsent", "moved/stays"}
 
     def upgrade(self, name: str) -> None:
-        """Replace the program of a site, while the other site changes a key."""
+        """Upgrade a site while the other site changes a key."""
         self.sites[name].shut_down()
         self.put(next(other for other in BOTH if other != name), f"plain/while-{name}-is-down", "x")
         self.sites[name].restart(before=())
@@ -162,10 +166,10 @@ def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> N
         steps.recorder.check()
         listed = set_aside_at(sites["north"]) | set_aside_at(sites["south"])
         for prefix, leader in LEADERS.items():
-            if leader == order[1]:  # the release keeps no record of a deletion, so the copy keeps it aside
+            if leader == order[1]:  # the release does not record deletions, so the copy sets the key aside
                 listed.pop(f"{prefix}/goes", None)
         assert listed == {"moved/unsent": "only the old leader had this", "moved/stays": "and this"}
         for site in sites.sites.values():
-            assert "no key waits for a decision" in site.cluster("conflicts")
+            assert "no conflicts" in site.cluster("conflicts")
             done = gateway("cluster", "verify", "--state", str(site.members.gateways[1].state))
             assert done.returncode == 0, done.stdout + done.stderr

@@ -1,4 +1,6 @@
-"""`gateway cluster verify` finds differences that the stream does not know of, and explains the others."""
+"""`gateway cluster verify` finds differences that the change stream missed, and explains the
+expected ones.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +101,7 @@ def test_silent_losses_are_found_and_only_missing_data_is_repaired():
     plant.play(story)
 
 
-def test_more_differences_than_are_listed_are_counted_and_repaired():
+def test_differences_beyond_the_listed_ones_are_counted_and_repaired():
     plant, count = MonitoredPlant([RULE]), EXAMPLES_MAX + 20
 
     async def story():
@@ -158,7 +160,7 @@ def test_private_keys_and_their_names_stay_at_their_site():
             assert (result.verdict, causes(result)) == (Verdict.SAME, {"a/public": "never"})
         assert not [data for _, _, data in plant.traffic if b"secret" in data]
         assert held(plant["south"]) == {b"a/public": b"1"}
-        # A caller cannot get around the rules of the site that answers.
+        # A caller cannot bypass the rules of the responding site.
         await plant["south"].ask("north", StartScan("x", ("a/home/*",), b"\x01", b"\xff", False))
         for request in (
             ListLeaves("x", "a/home/*", (65536,)),
@@ -219,13 +221,13 @@ def test_different_rules_are_reported_from_either_site():
     plant.play(story)
 
 
-def test_a_site_that_is_silent_or_outdated_is_not_verifiable():
+def test_unreachable_or_outdated_site_cannot_be_verified():
     names = [*TWO, "west"]
     plant = MonitoredPlant([{"match": "a/*", "at": names}], names)
 
     def refuse(site, request):
         if site == "west" and isinstance(request, StartScan):
-            raise SiteRefused(f"west {UNKNOWN_REQUEST} StartScan: is it of one version?")
+            raise SiteRefused(f"west {UNKNOWN_REQUEST} StartScan: do both sites run the same version?")
 
     async def story():
         plant.intercept = refuse
@@ -283,4 +285,4 @@ def test_report_does_not_accept_different_keys(monkeypatch, is_outdated, error):
     lines, is_proven = policies.report(None, as_json=False)
     assert not is_proven
     assert error in "\n".join(lines)
-    assert "all data lies as the rules say" not in lines
+    assert "all data is stored according to the rules" not in lines

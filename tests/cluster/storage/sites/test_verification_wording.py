@@ -1,4 +1,4 @@
-"""`gateway cluster verify` says what it has repaired, and why keys are not shared."""
+"""`gateway cluster verify` reports what it has repaired, and why keys are not shared."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
 RULE = {"match": "a/*", "at": TWO}
 
 
-def test_a_repaired_key_says_what_was_copied():
+def test_repaired_key_reports_what_was_copied():
     plant = MonitoredPlant([RULE])
 
     async def story():

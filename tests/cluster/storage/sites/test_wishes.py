@@ -1,4 +1,4 @@
-"""What people want of several sites, as docs/sites.md tells it: real ones, and a line that fails."""
+"""The multi-site use cases in docs/sites.md, with real sites and a failing link."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ RULES = [
 
 
 class Plants:
-    """Two of them, and the line over which both connect."""
+    """Two real sites and the links between them."""
 
     def __init__(self, folder: Path, background: Background) -> None:
         self.lines: dict[tuple[str, str], FarLine] = {}
@@ -35,11 +35,11 @@ class Plants:
         self.north, self.south = self.sites["north"], self.sites["south"]
 
     def _ways(self, background: Background):
-        def way(here: str, there: str, port: int) -> str:
-            line = self.lines[here, there] = FarLine(port, background)
+        def link_address(source: str, target: str, port: int) -> str:
+            line = self.lines[source, target] = FarLine(port, background)
             return line.address
 
-        return way
+        return link_address
 
     def cut(self) -> None:
         for line in self.lines.values():
@@ -53,24 +53,24 @@ class Plants:
 @pytest.fixture(scope="module")
 def plants(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plants]:
     background = Background()
-    made = Plants(tmp_path_factory.mktemp("plants"), background)
-    with made.sites:
-        until(lambda: is_reached(made.north), "the line")
-        yield made
+    pair = Plants(tmp_path_factory.mktemp("plants"), background)
+    with pair.sites:
+        until(lambda: is_reached(pair.north), "the link")
+        yield pair
     background.close()
 
 
 def is_reached(site: RealSite) -> bool:
-    return " reached for" in site.cluster("sites").replace("not reached", "")
+    return " connected for" in site.cluster("sites").replace("unreachable", "")
 
 
 def recipes(site: RealSite) -> dict[str, str]:
-    said = site.cluster("get", "recipes/*", "--json")  # or that there are none
-    found = [json.loads(line) for line in said.splitlines() if line[:1] == "{"]
-    return {one["key"]: one["value"] for one in found}
+    output = site.cluster("get", "recipes/*", "--json")  # or a message that there are none
+    records = [json.loads(line) for line in output.splitlines() if line[:1] == "{"]
+    return {record["key"]: record["value"] for record in records}
 
 
-def test_recipes_stay_in_step_over_a_line_that_fails(plants: Plants) -> None:
+def test_recipes_converge_after_a_link_failure(plants: Plants) -> None:
     north, south = plants.north, plants.south
     for name in ("bread", "rolls", "cake"):
         north.cluster("put", f"recipes/{name}", "1")
@@ -87,16 +87,16 @@ def test_recipes_stay_in_step_over_a_line_that_fails(plants: Plants) -> None:
     assert recipes(south)["recipes/bread"] == "2"
 
 
-def test_a_recipe_is_released_at_both_or_at_neither(plants: Plants) -> None:
+def test_recipe_is_released_at_both_sites_or_at_neither(plants: Plants) -> None:
     north, south = plants.north, plants.south
-    until(lambda: is_reached(north) and is_reached(south), "the line")
+    until(lambda: is_reached(north) and is_reached(south), "the link")
     assert "put is done" in north.cluster("put", "released/bread", "7")
     until(lambda: south.cluster("get", "released/bread").startswith("7"), "the decision")
     plants.cut()
-    refused = north.cluster("put", "released/bread", "8")
-    assert "put is done" not in refused
+    output = north.cluster("put", "released/bread", "8")
+    assert "put is done" not in output
     plants.heal()
-    until(lambda: is_reached(north), "the line")
+    until(lambda: is_reached(north), "the link")
     until(
         lambda: north.cluster("get", "released/bread") == south.cluster("get", "released/bread"), "agreement"
     )
@@ -104,7 +104,7 @@ def test_a_recipe_is_released_at_both_or_at_neither(plants: Plants) -> None:
     until(lambda: north.cluster("get", "released/bread").startswith("9"), "the decision")
 
 
-def test_pictures_stay_in_the_building(plants: Plants) -> None:
+def test_site_only_objects_are_not_replicated(plants: Plants) -> None:
     north, south = plants.north, plants.south
     storage = north.storages[1]
     picture = Content(1, 3_000_000)
@@ -115,8 +115,8 @@ def test_pictures_stay_in_the_building(plants: Plants) -> None:
     assert not any((south.members.gateways[1].state).rglob("*pictures*"))
 
 
-def test_recipes_of_a_shift_are_there_before_anybody_reads_them(plants: Plants) -> None:
-    """The weeks in which north learns the habit of south pass in virtual time: see test_policies.py."""
+def test_recipes_of_a_shift_are_replicated_before_they_are_read(plants: Plants) -> None:
+    """The weeks in which north learns south's read pattern are simulated in test_policies.py."""
     north, south = plants.north, plants.south
     north.cluster("put", "shifts/afternoon", "7")
     north.cluster("put", "recipes/behind", "1")

@@ -1,4 +1,4 @@
-"""What simulated programs write: keys, files and objects whose values suit the merge rule."""
+"""The workload of simulated clients: keys, files and objects whose values suit the merge rule."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from gateway.cluster.wire.files import FileReference
 from tests.cluster.storage.sites.combinations import LABEL, SITES, Kind
 from tests.cluster.storage.sites.plant import PlantSite
 
-# A private sum has one of these added. All other additions are distinct powers of two, and stay below.
+# A private sum includes one of these. All other additions are distinct, smaller powers of two.
 _PRIVATE_SUMS: Final = dict(zip(SITES, (7_654_321, 6_543_217, 5_432_176), strict=True))
 _SUM_LIMIT: Final = 10**12
 
 
 def markers_of(site: str) -> list[bytes]:
-    """Return the byte strings by which the private data of a site is recognised, as text or MessagePack."""
+    """Return the byte strings that identify a site's private data, in text or MessagePack."""
     number = _PRIVATE_SUMS[site] * _SUM_LIMIT
     return [f"secret-{site}".encode(), b"%d" % _PRIVATE_SUMS[site], b"\xcf" + number.to_bytes(8, "big")[:3]]
 

@@ -1,6 +1,7 @@
-"""A client that knows the schema alone: run with what protoc made of it, an address, id and secret.
+"""A client that uses only the schema.
 
-It uses each operation of StorageService once, and prints what it used.
+Its arguments are the directory of the protoc output, an address, an application ID, a secret and a timeout.
+It calls each operation of StorageService and prints the method names.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from google.protobuf.duration_pb2 import Duration
 WAIT_S = float(sys.argv[5])
 
 
-def check(is_so: object, what: str) -> None:
+def check(is_so: object, message: str) -> None:
     if not is_so:
-        sys.exit(what)
+        sys.exit(message)
 
 
 with grpc.insecure_channel(sys.argv[2]) as channel:
@@ -47,7 +48,9 @@ with grpc.insecure_channel(sys.argv[2]) as channel:
     print("Watch")
     next(watch)
     check(next(watch).changes[0].entry.address.key == "py/1", "the change of before")
-    call("WriteMany", m.WriteManyRequest(writes=[m.Write(key=f"py/{one}", value=b"x") for one in (2, 3)]))
+    call(
+        "WriteMany", m.WriteManyRequest(writes=[m.Write(key=f"py/{number}", value=b"x") for number in (2, 3)])
+    )
     check(len(next(watch).changes) == 2, "two changes at one revision")
     watch.cancel()
     each = [m.WriteRequest(write=m.Write(key="py/4", value=b"x"), identity=identity)]

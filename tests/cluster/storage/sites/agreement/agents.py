@@ -1,4 +1,4 @@
-"""What the agents of simulated sites do, as it ships."""
+"""The production agent parts for simulated sites."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.cluster.storage.sites.plant import PlantSite
 
 
 def parts_with(rules: Sequence[SiteRule], site: PlantSite) -> Sequence[Part]:
-    """Agreement first, as tests ask that one."""
+    """Return a site's agent parts. `Agreement` comes first, because tests access it by index."""
     run = f"{site.plant.chance.getrandbits(32):x}"
     assert site.store is not None
     changes = Changes(site.store, site, rules, clock=site.clock, run=run)

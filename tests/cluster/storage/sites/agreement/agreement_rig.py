@@ -1,4 +1,4 @@
-"""Simulated sites that agree on keys, and a gateway member among them."""
+"""Simulated sites that coordinate writes, and a fake gateway member for one of them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ A, B, C = b"orders/a", b"orders/b", b"orders/c"
 
 
 class Sites(Plant):
-    """North leads at first."""
+    """Simulated sites with one rule, which north leads initially."""
 
     def __init__(self, at: list[str] = TWO, **options: object) -> None:
         names = THREE if "witness" in options else at
@@ -97,7 +97,7 @@ async def plant_of(seed=1):
 
 
 class GatewayMember:
-    """A member of a site's cluster, as the gateway has it."""
+    """A fake of the cluster member inside a gateway, on a simulated site's store."""
 
     def __init__(self, site) -> None:
         self.store = site.engine.store
@@ -105,14 +105,14 @@ class GatewayMember:
         self._site = site
         self._tasks = set()
 
-    def ask(self, operation, answered, _now_ns, *, until_ns) -> None:
+    def ask(self, operation, callback, _now_ns, *, until_ns) -> None:
         assert until_ns
 
         async def change():
             try:
-                answered(await self._site.engine.change(operation))
+                callback(await self._site.engine.change(operation))
             except GatewayError as error:
-                answered(Refusal(str(error)))
+                callback(Refusal(str(error)))
 
         task = asyncio.create_task(change())
         self._tasks.add(task)
@@ -124,13 +124,13 @@ class GatewayMember:
             self.watchers.tell(self.store, self._site.clock.monotonic_ns(), str)
 
     async def put(self, key, value):
-        answer = asyncio.get_running_loop().create_future()
+        result = asyncio.get_running_loop().create_future()
         AgentWrite(
             self,
             self.watchers,
             Put(key, value),
-            answer.set_result,
+            result.set_result,
             clock=self._site.clock,
             wake=SimpleNamespace,
         ).begin()
-        return await answer
+        return await result

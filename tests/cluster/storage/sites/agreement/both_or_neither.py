@@ -1,9 +1,9 @@
-"""Both or neither, over a seed: programs write at all sites while lines, agents and stores fail.
+"""Seeded simulation of all-or-none writes: clients write at all sites while links, agents and stores fail.
 
-The laws: all sites hold the same values of a key one after the other; what was acknowledged is among them,
-what was refused is not; in the end nothing is locked, nobody waits, and no conflict is listed. All sites
-store the same decision of a write: this is checked by itself, because the stream would repair the values
-after a wrong one.
+Invariants: all sites hold the same sequence of values for a key, which includes every acknowledged write and
+no rejected one. At the end, nothing is locked or pending, and no conflict is listed. All sites store the same
+decision for a write. That is checked separately, because the change stream would repair the values after a
+wrong decision.
 """
 
 from __future__ import annotations
@@ -48,17 +48,17 @@ SETTLES_S = 120.0
 
 
 def parts(site: PlantSite) -> Sequence[Part]:
-    """As they ship."""
+    """Return the production agent parts."""
     return parts_with(RULES, site)
 
 
 def simulate_steps(seed: int) -> int:
-    """The same where writes are undone: all sites hold the same in the end, whatever they held before."""
+    """Run the simulation with `all_or_none: undo`, where sites need to agree only at the end."""
     return run(_simulate(seed, lambda site: parts_with(STEPWISE_RULES, site), is_stepwise=True))
 
 
 def simulate(seed: int, make_parts: Callable[[PlantSite], Sequence[Part]] = parts) -> int:
-    """How many writes were acknowledged. Raises `AssertionError` where a law is broken."""
+    """Run one seed and return the number of acknowledged writes. Raises `AssertionError` on a violation."""
     return run(_simulate(seed, make_parts))
 
 
@@ -67,21 +67,21 @@ async def _simulate(
 ) -> int:
     chance = random.Random(f"agreement {seed}")
     done: list[tuple[bytes, bytes]] = []
-    refused: list[tuple[bytes, bytes]] = []
+    rejected: list[tuple[bytes, bytes]] = []
     async with Plant(seed, make_parts) as plant:
         plant.choose_disks()
         recorder = Recorder(plant, STEPWISE_RULES if is_stepwise else RULES)
         histories = {name: record(site) for name, site in plant.sites.items()}
         decisions = _record_decisions(plant)
         async with asyncio.TaskGroup() as tasks:
-            members = []  # others than the agents: they live on
+            members = []  # copies at members other than the agents, which survive crashes
             for site in plant.sites.values():
                 copy = StoreCopy(site.engine)
                 members.append(asyncio.create_task(copy.run()))
                 for number in range(2):
                     name = f"{site.own}{number}"
                     tasks.create_task(
-                        _write(site, copy, name, random.Random(f"{name} {seed}"), recorder, done, refused)
+                        _write(site, copy, name, random.Random(f"{name} {seed}"), recorder, done, rejected)
                     )
             await trouble(plant, chance, until_s=asyncio.get_running_loop().time() + LASTS_S)
             await recover(plant, after_s=SETTLES_S)
@@ -93,26 +93,26 @@ async def _simulate(
         if is_stepwise:
             _judge_steps(plant, histories, done)
         else:
-            split = [name for name, found in decisions.items() if len(found) > 1]
+            split = [name for name, outcomes in decisions.items() if len(outcomes) > 1]
             assert not split, f"seed {seed}: {split} are committed at one site and aborted at another"
-            _judge(plant, histories, done, refused)
+            _judge(plant, histories, done, rejected)
         await recorder.check()
     return len(done)
 
 
 def _record_decisions(plant: Plant) -> dict[bytes, set[bool]]:
-    """Return, by the name of a write, the decisions that any site stores from now on."""
-    found: dict[bytes, set[bool]] = {}
+    """Return a mapping that collects, by write name, the decisions that any site stores from now on."""
+    decisions: dict[bytes, set[bool]] = {}
 
-    def note(key: bytes, value: bytes | None) -> None:
+    def on_change(key: bytes, value: bytes | None) -> None:
         if value is not None and key.startswith(DECISIONS):
-            found.setdefault(key.removeprefix(DECISIONS), set()).add(decode_decision(value).is_done)
-        elif value is not None and key.startswith(BEGUN) and (begun := decode_begun(value)).is_decided:
-            found.setdefault(key.removeprefix(BEGUN), set()).add(begun.is_done)
+            decisions.setdefault(key.removeprefix(DECISIONS), set()).add(decode_decision(value).is_done)
+        elif value is not None and key.startswith(BEGUN) and (started := decode_begun(value)).is_decided:
+            decisions.setdefault(key.removeprefix(BEGUN), set()).add(started.is_done)
 
     for site in plant.sites.values():
-        observe(site, note)
-    return found
+        observe(site, on_change)
+    return decisions
 
 
 async def _write(
@@ -122,7 +122,7 @@ async def _write(
     chance: random.Random,
     recorder: Recorder,
     done: list[tuple[bytes, bytes]],
-    refused: list[tuple[bytes, bytes]],
+    rejected: list[tuple[bytes, bytes]],
 ) -> None:
     now_s = asyncio.get_running_loop().time
     engine = AskingEngine(
@@ -137,28 +137,28 @@ async def _write(
         number += 1
         keys = chance.sample(KEYS, chance.choice((1, 1, 2)))
         keys = [key for key in keys if site.own != "west" or key.startswith(b"three")]
-        wanted = [(key, f"{name}/{number}".encode()) for key in keys]
-        if not wanted:
+        pairs = [(key, f"{name}/{number}".encode()) for key in keys]
+        if not pairs:
             continue
         try:
             outcome = await recorder.write(
-                site.own, engine.change, Transaction((), tuple([Put(*pair) for pair in wanted]))
+                site.own, engine.change, Transaction((), tuple([Put(*pair) for pair in pairs]))
             )
         except NoAnswer as error:
             if not error.may_have_happened:
-                refused += wanted
+                rejected += pairs
         except GatewayError:
-            refused += wanted
+            rejected += pairs
         else:
             assert outcome.is_done
-            done += wanted
+            done += pairs
 
 
 def _judge(
     plant: Plant,
     histories: dict[str, dict[bytes, list[bytes | None]]],
     done: list[tuple[bytes, bytes]],
-    refused: list[tuple[bytes, bytes]],
+    rejected: list[tuple[bytes, bytes]],
 ) -> None:
     for site in plant.sites.values():
         assert not site.failures, f"seed {plant.seed}: at {site.own} {site.failures}"
@@ -168,13 +168,15 @@ def _judge(
         assert not locked, f"seed {plant.seed}: {locked} are locked at {site.own}"
     for key in KEYS:
         sites = ("north", "south") if key.startswith(b"two") else ("north", "south", "west")
-        told = {site: histories[site].get(key, []) for site in sites}
-        first = told["north"]
-        assert all(one == first for one in told.values()), f"seed {plant.seed}: {key!r} was {told}"
-        for wanted, value in done:
-            assert wanted != key or value in first, f"seed {plant.seed}: {key!r} lost {value!r}"
-        for wanted, value in refused:
-            assert wanted != key or value not in first, (
+        values_by_site = {site: histories[site].get(key, []) for site in sites}
+        first = values_by_site["north"]
+        assert all(values == first for values in values_by_site.values()), (
+            f"seed {plant.seed}: {key!r} was {values_by_site}"
+        )
+        for written_key, value in done:
+            assert written_key != key or value in first, f"seed {plant.seed}: {key!r} lost {value!r}"
+        for written_key, value in rejected:
+            assert written_key != key or value not in first, (
                 f"seed {plant.seed}: {key!r} has the refused {value!r}"
             )
 
@@ -189,5 +191,9 @@ def _judge_steps(
         last = {site: histories[site].get(key, [None])[-1] for site in sites}
         assert len({*last.values()}) == 1, f"seed {plant.seed}: {key!r} is {last}"
         for site in sites:
-            lost = [value for wanted, value in done if wanted == key and value not in histories[site][key]]
+            lost = [
+                value
+                for written_key, value in done
+                if written_key == key and value not in histories[site][key]
+            ]
             assert not lost, f"seed {plant.seed}: {site} never had {lost}"

@@ -1,4 +1,4 @@
-"""What each site's store held one after the other, and who writes to it meanwhile."""
+"""Record the sequence of values in each site's store."""
 
 from __future__ import annotations
 
@@ -9,19 +9,21 @@ from tests.cluster.storage.sites.plant import PlantSite
 
 
 def record(site: PlantSite) -> dict[bytes, list[bytes | None]]:
-    """The values of each key of people from now on, as they come about."""
-    found: dict[bytes, list[bytes | None]] = {}
+    """Return a mapping that collects the successive values of each user key from now on."""
+    history: dict[bytes, list[bytes | None]] = {}
 
-    def note(key: bytes, value: bytes | None) -> None:
+    def on_change(key: bytes, value: bytes | None) -> None:
         if key >= b"\x01":
-            found.setdefault(key, []).append(value)
+            history.setdefault(key, []).append(value)
 
-    observe(site, note)
-    return found
+    observe(site, on_change)
+    return history
 
 
 def observe(site: PlantSite, callback: Callable[[bytes, bytes | None], None]) -> None:
-    """Call `callback` with each key that changes in the site's store and its new value, internal keys too."""
+    """Call `callback` with the key and new value of each change in the site's store, including
+    internal keys.
+    """
     store = site.engine.store
     apply = store.apply
 

@@ -1,7 +1,7 @@
-"""One site leads, over a seed, while lines, agents, stores and clocks fail.
+"""Seeded simulation of a leading site while links, agents, stores and clocks fail.
 
-The laws: never do two sites write the same keys at the same true time; what was acknowledged is at all sites
-in the end, as another one had to have it first.
+Invariants: two sites never lead the same keys at the same true time. Every acknowledged write is at all sites
+in the end, because another site had to store it first.
 """
 
 from __future__ import annotations
@@ -33,19 +33,22 @@ LOOK_S = 0.1
 
 
 def parts(site: PlantSite) -> Sequence[Part]:
-    """As they ship."""
+    """Return the production agent parts."""
     return parts_with([RULE], site)
 
 
 def simulate(seed: int) -> tuple[int, int]:
-    """How many writes were acknowledged, and how often the lead changed. Raises `AssertionError`."""
+    """Run one seed and return the numbers of acknowledged writes and of leader changes.
+
+    Raises `AssertionError` on a violation.
+    """
     return run(_simulate(seed))
 
 
 async def _simulate(seed: int) -> tuple[int, int]:
     chance, now_s = random.Random(f"leading {seed}"), asyncio.get_running_loop().time
     plant = Plant(seed, parts)
-    for site in plant.sites.values():  # before anybody looks: running time does not jump
+    for site in plant.sites.values():  # set before the start, so that monotonic time does not jump
         site.clock.drift = chance.uniform(-0.01, 0.01)
     async with plant:
         plant.choose_disks()
@@ -53,7 +56,7 @@ async def _simulate(seed: int) -> tuple[int, int]:
         copies = {name: StoreCopy(site.engine) for name, site in plant.sites.items()}
         running = [asyncio.create_task(copy.run()) for copy in copies.values()]
         until_s = now_s() + LASTS_S
-        looking = asyncio.create_task(_look(plant))
+        checking = asyncio.create_task(_look(plant))
         writing = [
             asyncio.create_task(
                 _write(recorder, plant[name], copies[name], random.Random(f"{name} {seed}"), until_s)
@@ -66,8 +69,8 @@ async def _simulate(seed: int) -> tuple[int, int]:
         acknowledged = [key for task in writing for key in await task]
         for task in (*running, jumping):
             task.cancel()
-        looking.cancel()
-        changes = (await asyncio.gather(looking, return_exceptions=True))[0]
+        checking.cancel()
+        changes = (await asyncio.gather(checking, return_exceptions=True))[0]
         assert isinstance(changes, asyncio.CancelledError), f"seed {seed}: {changes}"
         north, south = held(plant["north"]), held(plant["south"])
         assert north == south, f"seed {seed}: {north.keys() ^ south.keys()} differ"

@@ -1,4 +1,4 @@
-"""Programs at simulated sites, and what happens to their stores."""
+"""Simulated sites with client engines, restarts and backups."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Sites(Plant):
     async def restart(
         self, name: str, *, rules: Sequence[SiteRule] | None = None, backup: bytes | None = None
     ) -> None:
-        """Start a site again, with other rules or the store of a backup."""
+        """Restart a site, optionally with other rules or from a backup."""
         await self[name].crash()
         if rules is not None:
             self.rules[name] = rules
@@ -57,7 +57,7 @@ class Sites(Plant):
 
 @asynccontextmanager
 async def sites_with(*rules: Mapping[str, Any], names: Sequence[str] = BOTH) -> AsyncIterator[Sites]:
-    """Run sites that have greeted each other. A rule without `at` names all of them."""
+    """Run sites that have completed their handshakes. A rule without `at` covers all of them."""
     async with Sites([rule_of(**{"at": list(names), **rule}) for rule in rules], names) as sites:
         await asyncio.sleep(5)
         yield sites

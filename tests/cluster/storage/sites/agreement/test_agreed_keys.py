@@ -1,4 +1,4 @@
-"""Keys under `all_or_none` have versions, and the stream brings them to a site that lacks them."""
+"""Keys under `all_or_none` are versioned, and the change stream replicates them to a site that lacks them."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_an_empty_or_restored_site_gets_the_keys(lost: str, is_empty: bool) -> N
     run(main())
 
 
-def test_an_empty_site_does_not_judge_a_condition_by_what_it_lacks() -> None:
+def test_empty_site_does_not_evaluate_a_condition_on_missing_keys() -> None:
     async def main() -> None:
         async with sites_with(AGREED) as sites:
             await sites.program("north").change(Transaction((), (Put(b"a/1", b"old"), Put(b"a/2", b"old"))))
@@ -112,7 +112,7 @@ def test_keys_without_versions_merge_if_equal_and_conflict_if_not() -> None:
     run(main())
 
 
-def test_a_step_is_not_streamed_and_its_undoing_restores_the_labels() -> None:
+def test_step_is_not_streamed_and_its_rollback_restores_the_labels() -> None:
     async def main() -> None:
         async with sites_with({**AGREED, "all_or_none": "undo"}, names=THREE) as sites:
             north, south, west = sites.sites.values()
@@ -120,7 +120,7 @@ def test_a_step_is_not_streamed_and_its_undoing_restores_the_labels() -> None:
             await asyncio.sleep(1)
             before, histories = version_at(south, b"a/1"), [record(north), record(west)]
             sites.cut("north", "west")
-            with pytest.raises(GatewayError, match="west does not answer"):
+            with pytest.raises(GatewayError, match="west does not respond"):
                 await sites.program("north").change(Put(b"a/1", b"step"))
             sites.cut("north", "south")
             await sites.restart("south")
@@ -136,7 +136,7 @@ def test_a_step_is_not_streamed_and_its_undoing_restores_the_labels() -> None:
     run(main())
 
 
-def test_a_write_that_a_person_applied_against_the_coordinator_reaches_all_sites() -> None:
+def test_write_committed_manually_against_the_coordinator_reaches_all_sites() -> None:
     async def main() -> None:
         async with sites_with(AGREED) as sites:
             south = sites["south"]
@@ -144,15 +144,15 @@ def test_a_write_that_a_person_applied_against_the_coordinator_reaches_all_sites
             async with aclosing(south.copy.subscribe(PROMISES, end_of(PROMISES))) as updates:
                 name = (await anext(updates)).changes[0].key.removeprefix(PROMISES).decode()
             sites.cut("north", "south")
-            with pytest.raises(GatewayError, match="south does not answer"):
+            with pytest.raises(GatewayError, match="south does not respond"):
                 await writing
             body = msgspec.json.encode({"name": name, "do": "write"})
             await south.parts[0].answers["promises"]("POST", body, "ann")
             sites.heal()
             await asyncio.sleep(60)
             assert held(sites["north"]) == held(south) == {b"a/1": b"x"}
-            (trouble,) = sites.troubles()
-            assert "all sites get the write" in trouble
+            (warning,) = sites.troubles()
+            assert "all sites get the write" in warning
 
     run(main())
 

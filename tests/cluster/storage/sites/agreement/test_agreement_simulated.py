@@ -1,4 +1,4 @@
-"""Both or neither over seeds, and sites that decide one thing wrongly: the laws must notice each."""
+"""Seeded simulations of all-or-none writes, and mutants that the invariants must detect."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ SEEDS = 3
 SEEDS_OF_MUTANTS = 40
 
 
-def test_both_or_neither_whatever_fails() -> None:
+def test_all_or_none_holds_under_faults() -> None:
     assert sum(map(simulate, range(SEEDS))) > 50 * SEEDS
 
 
 @pytest.mark.long
-def test_both_or_neither_over_many_seeds() -> None:
+def test_all_or_none_holds_over_many_seeds() -> None:
     for seed in range(SEEDS, 40):
         simulate(seed)
 
 
 @pytest.mark.long
-def test_steps_are_undone_at_all_sites_whatever_fails() -> None:
+def test_steps_are_undone_at_all_sites_under_faults() -> None:
     assert sum(map(simulate_steps, range(SEEDS))) > 50
 
 
@@ -63,17 +63,17 @@ def forgets_to_undo(patch) -> None:
     [takes_a_step_over_one_that_may_be_undone, forgets_to_undo],
     ids=lambda mutant: mutant.__name__,
 )
-def test_a_wrong_step_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stepwise_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
     assert_noticed(simulate_steps)
 
 
 def writes_without_all_promises(patch) -> None:
-    ask = Coordinator._ask_for_promises
+    original = Coordinator._ask_for_promises
 
     async def ask_some(self, write, plan, seen):
-        troubles, locks = await ask(self, write, plan, seen)
-        return [one for one in troubles if "does not answer" not in one], locks
+        errors, locks = await original(self, write, plan, seen)
+        return [error for error in errors if "does not respond" not in error], locks
 
     patch.setattr(Coordinator, "_ask_for_promises", ask_some)
 
@@ -81,36 +81,36 @@ def writes_without_all_promises(patch) -> None:
 def tells_before_it_has_decided(patch) -> None:
     decide = Coordinator._decide
 
-    async def tell_first(self, write, name, plan):
+    async def notify_first(self, write, name, plan):
         for site in plan.shares:
             try:
                 await self._lines.ask(site, DecideWrite(write, True), within_s=1)
             except (SiteSilent, SiteRefused):
                 pass
-        await asyncio.sleep(2)  # else hardly a crash falls between the two
+        await asyncio.sleep(2)  # otherwise a crash rarely falls between the two steps
         return await decide(self, write, name, plan)
 
-    patch.setattr(Coordinator, "_decide", tell_first)
+    patch.setattr(Coordinator, "_decide", notify_first)
 
 
 def forgets_a_decision_before_all_have_it(patch) -> None:
-    tell = Coordinator._tell_site
+    original = Coordinator._tell_site
 
-    async def tell_once(self, site, write, begun):
+    async def notify_once(self, site, write, started):
         try:
             async with asyncio.timeout(1):
-                await tell(self, site, write, begun)
+                await original(self, site, write, started)
         except TimeoutError:
             pass
 
-    patch.setattr(Coordinator, "_tell_site", tell_once)
+    patch.setattr(Coordinator, "_tell_site", notify_once)
 
 
 def frees_its_keys_after_a_while(patch) -> None:
-    hear = Participant._hear
+    original = Participant._hear
 
     async def give_up(self, name, state):
-        await hear(self, name, State.DROPPED if state is State.UNKNOWN else state)
+        await original(self, name, State.DROPPED if state is State.UNKNOWN else state)
 
     patch.setattr(Participant, "_hear", give_up)
 
@@ -127,15 +127,15 @@ def promises_without_a_lock(patch) -> None:
 
 
 def goes_on_with_what_another_agent_had_begun(patch) -> None:
-    """As if all had promised it."""
+    """Make a new agent commit its predecessor's undecided writes, as if all sites had promised them."""
 
     async def finish(self, write):
         copy, key = self._store.copy, BEGUN + write.encode()
-        begun = coordinator.decode_begun(copy.get(key).value)
-        if not begun.is_decided:
-            decided = msgspec.structs.replace(begun, is_decided=True, is_done=True)
-            then = [*coordinator.unlocking(begun.keys), Put(key, coordinator.encode(decided))]
-            await self._store.change(then)
+        started = coordinator.decode_begun(copy.get(key).value)
+        if not started.is_decided:
+            decided = msgspec.structs.replace(started, is_decided=True, is_done=True)
+            operations = [*coordinator.unlocking(started.keys), Put(key, coordinator.encode(decided))]
+            await self._store.change(operations)
 
     patch.setattr(Coordinator, "_drop", finish)
 
@@ -153,6 +153,6 @@ def goes_on_with_what_another_agent_had_begun(patch) -> None:
     ],
     ids=lambda mutant: mutant.__name__,
 )
-def test_a_wrong_decision_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commit_protocol_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
     assert_noticed(simulate)

@@ -1,4 +1,4 @@
-"""A write that goes to all sites or to none, whatever fails in between."""
+"""An all-or-none write is applied at all sites or at none, despite failures."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.virtual_time import run
 
 
 def writer(site, **options):
-    """As the platform writes at a member of the site."""
+    """Return an engine that writes as the storage platform does at a member of the site."""
     return AskingEngine(site.engine, site.copy, **options)
 
 
@@ -54,7 +54,7 @@ def test_a_write_goes_to_all_sites_of_its_rule() -> None:
     run(main())
 
 
-def test_what_other_sites_cannot_have_is_refused() -> None:
+def test_writes_that_cannot_be_replicated_are_rejected() -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north = plant["north"]
@@ -73,12 +73,12 @@ def test_what_other_sites_cannot_have_is_refused() -> None:
     run(main())
 
 
-def test_it_goes_to_none_while_a_site_does_not_answer() -> None:
+def test_nothing_is_written_while_a_site_is_unreachable() -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north, south, _ = plant.sites.values()
             plant.cut("north", "south")
-            with pytest.raises(GatewayError, match="nothing was written: south does not answer"):
+            with pytest.raises(GatewayError, match="nothing was written: south does not respond"):
                 await writer(north).change(Put(b"released/1", b"a"))
             assert (await writer(north).change(Put(b"others", b"a"))).is_done, "nobody else waits"
             plant.heal()
@@ -89,7 +89,7 @@ def test_it_goes_to_none_while_a_site_does_not_answer() -> None:
     run(main())
 
 
-def test_a_promise_is_kept_until_the_coordinator_is_back() -> None:
+def test_promise_is_kept_until_the_coordinator_returns() -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north, south, _ = plant.sites.values()
@@ -98,10 +98,12 @@ def test_a_promise_is_kept_until_the_coordinator_is_back() -> None:
                 await anext(updates)
             plant.cut("north", "south")
             await asyncio.sleep(3600)
-            with pytest.raises(GatewayError, match="nothing was written: north writes it at all its sites"):
+            with pytest.raises(
+                GatewayError, match="nothing was written: north has an all-or-none write in progress"
+            ):
                 await writer(south).change(Put(b"released/1", b"b"))
-            (trouble,) = south.parts[0].troubles()
-            assert trouble.startswith("released/1: locked until north says what became of north-")
+            (warning,) = south.parts[0].troubles()
+            assert warning.startswith("released/1: locked until north reports the outcome of north-")
             with pytest.raises(GatewayError):
                 await writing
             plant.heal()
@@ -118,7 +120,7 @@ def test_a_write_without_an_agent_never_happens() -> None:
         async with plant_of() as plant:
             north = plant["north"]
             copy = north.copy
-            for task in north._tasks[1:]:  # the copy goes on, as that of another member
+            for task in north._tasks[1:]:  # the copy keeps running, like that of another member
                 task.cancel()
             with pytest.raises(NoAnswer, match="nothing was written") as error:
                 await AskingEngine(north.engine, copy).change(Put(b"released/1", b"a"))
@@ -132,13 +134,13 @@ def test_a_write_without_an_agent_never_happens() -> None:
 
 
 def ask(site, method="GET", **body):
-    """As `gateway cluster settle`."""
-    answer = site.parts[0].answers["promises"]
-    return answer(method, msgspec.json.encode(body), "ann")
+    """Send a request as `gateway cluster settle` does."""
+    handler = site.parts[0].answers["promises"]
+    return handler(method, msgspec.json.encode(body), "ann")
 
 
 @pytest.mark.parametrize("do", ["write", "drop"])
-def test_somebody_settles_a_promise_by_hand(do) -> None:
+def test_operator_settles_a_promise_manually(do) -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north, south, _ = plant.sites.values()
@@ -153,7 +155,7 @@ def test_somebody_settles_a_promise_by_hand(do) -> None:
             assert view["coordinator"] == "north"
             await ask(south, "POST", name=view["name"], do=do)
             assert held(south) == ({b"released/1": b"a"} if do == "write" else {})
-            with pytest.raises(GatewayError, match="found no promise"):
+            with pytest.raises(GatewayError, match="no undecided promise"):
                 await ask(south, "POST", name=view["name"], do=do)
             plant.heal()
             await asyncio.sleep(60)
@@ -173,7 +175,7 @@ def test_somebody_settles_a_promise_by_hand(do) -> None:
     run(main())
 
 
-def test_one_known_decision_counts_for_all() -> None:
+def test_decision_is_learned_from_another_participant() -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north, south, west = plant.sites.values()
@@ -184,7 +186,7 @@ def test_one_known_decision_counts_for_all() -> None:
             plant.cut("north", "south", one_way=True)
             assert (await writing).is_done
             await asyncio.sleep(5)
-            await north.crash()  # the whole site, for days
+            await north.crash()  # the whole site stays down
             assert held(west) == {b"everywhere/1": b"a"}
             await asyncio.sleep(60)
             assert held(south) == {b"everywhere/1": b"a"}, "west knew what north had decided"
@@ -192,7 +194,7 @@ def test_one_known_decision_counts_for_all() -> None:
     run(main())
 
 
-def test_keys_are_free_once_the_configuration_names_no_other_sites() -> None:
+def test_keys_are_unlocked_once_no_other_sites_are_configured() -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north = plant["north"]
@@ -200,7 +202,8 @@ def test_keys_are_free_once_the_configuration_names_no_other_sites() -> None:
             await asyncio.sleep(100)
             with pytest.raises(GatewayError, match="only the agent"):
                 await north.engine.change(Put(b"released/1", b"a"))
-            await north.engine.change(Delete(AGENT))  # the last member that had others
+            # the last member that was configured with other sites stops
+            await north.engine.change(Delete(AGENT))
             await freeing
             await north.engine.change(Put(b"released/1", b"a"))
 
@@ -210,7 +213,7 @@ def test_keys_are_free_once_the_configuration_names_no_other_sites() -> None:
 STEPS = [SiteRule(match="steps/*", at=["north", "south", "west"], all_or_none="undo")]
 
 
-def test_steps_are_undone_in_reverse_order_where_a_later_one_fails() -> None:
+def test_steps_are_undone_in_reverse_order_if_a_later_one_fails() -> None:
     async def main() -> None:
         async with Plant(1, lambda site: parts_with(STEPS, site)) as plant:
             await asyncio.sleep(1)
@@ -221,7 +224,7 @@ def test_steps_are_undone_in_reverse_order_where_a_later_one_fails() -> None:
             history = record(south)
             plant.cut("north", "west")
             change = Transaction((), (Put(b"steps/1", b"b"), Delete(b"steps/2"), Put(b"steps/3", b"b")))
-            with pytest.raises(GatewayError, match="nothing was written: west does not answer"):
+            with pytest.raises(GatewayError, match="nothing was written: west does not respond"):
                 await writer(north).change(change)
             assert held(south) == {b"steps/1": b"b", b"steps/3": b"b"}, "west is told first"
             plant.heal()
@@ -237,8 +240,8 @@ def test_steps_are_undone_in_reverse_order_where_a_later_one_fails() -> None:
     run(main())
 
 
-def test_what_was_changed_since_a_step_is_not_undone() -> None:
-    """Only where the guards of its keys are gone: no agent writes them while the step is open."""
+def test_key_changed_since_a_step_is_not_rolled_back() -> None:
+    """This needs the guards to be removed, because no agent writes the keys while the step is open."""
 
     async def main() -> None:
         async with Plant(1, lambda site: parts_with(STEPS, site)) as plant:
@@ -246,7 +249,7 @@ def test_what_was_changed_since_a_step_is_not_undone() -> None:
             north, south, _ = plant.sites.values()
             plant.cut("north", "west")
             change = Transaction((), (Put(b"steps/1", b"a"), Put(b"steps/2", b"a")))
-            with pytest.raises(GatewayError, match="west does not answer"):
+            with pytest.raises(GatewayError, match="west does not respond"):
                 await writer(north).change(change)
             await south.engine.change(Delete(GUARDS, GUARDS_END))
             await south.engine.change(Put(b"steps/1", b"by hand"))

@@ -49,7 +49,7 @@ def test_a_write_is_not_confirmed_if_the_other_site_keeps_its_own_value(both_cha
 
 
 @pytest.mark.parametrize("rule", [WAIT, {"match": "a/*", "send_by": {"label": "urgency", "wait": ["alarm"]}}])
-def test_a_deletion_waits(rule) -> None:
+def test_deletion_waits_for_another_site(rule) -> None:
     async def main() -> None:
         async with sites_with(rule) as sites:
             program, south = sites.program("north"), sites["south"].engine.store
@@ -62,7 +62,7 @@ def test_a_deletion_waits(rule) -> None:
     run(main())
 
 
-def test_writes_of_a_key_that_changes_all_the_time_are_confirmed() -> None:
+def test_writes_of_a_constantly_changing_key_are_confirmed() -> None:
     async def main() -> None:
         async with sites_with(WAIT) as sites:
             sites.delay_s = 0.3

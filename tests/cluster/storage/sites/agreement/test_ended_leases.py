@@ -35,7 +35,7 @@ async def leased(sites: Sites, count: int = 1) -> int:
 
 
 async def expire(site: PlantSite) -> None:
-    """End leases for 3 s, as the leading member does."""
+    """Expire due leases for 3 s, as the cluster leader does."""
     leases = Leases()
     for _ in range(30):
         for operation in list(leases.due(site.engine.store, site.clock.monotonic_ns())):
@@ -50,7 +50,7 @@ def leftovers(site: PlantSite) -> list[object]:
 
 @pytest.mark.parametrize("rule", [WAIT, AUTOMATIC], ids=["wait", "automatic"])
 @pytest.mark.parametrize("is_revoked", [False, True])
-def test_a_lease_ends_while_the_other_sites_are_away(rule: dict[str, Any], *, is_revoked: bool) -> None:
+def test_lease_ends_while_the_other_sites_are_unreachable(rule: dict[str, Any], *, is_revoked: bool) -> None:
     async def main() -> None:
         async with sites_with(rule, names=NAMES) as sites:
             north = sites["north"]
@@ -87,7 +87,7 @@ def test_keys_stay_while_a_late_renewal_keeps_the_lease_alive() -> None:
     run(main())
 
 
-def test_a_copy_ends_its_lease_without_deleting_the_key_of_the_leader() -> None:
+def test_lease_ending_at_a_follower_does_not_delete_the_leaders_key() -> None:
     async def main() -> None:
         async with sites_with(LED) as sites:
             await leased(sites)
@@ -126,7 +126,9 @@ def test_a_revocation_without_an_agent_times_out_and_deletes_nothing() -> None:
             north, lease = sites["north"], await leased(sites)
             await north.crash()
             north.spawn(north.copy.run())
-            with pytest.raises(NoAnswer, match="has not deleted the keys of the lease"):
+            with pytest.raises(
+                NoAnswer, match="timed out waiting for the site agent to delete the keys of the lease"
+            ):
                 await sites.program("north").change(Revoke(lease))
             assert held(north) == {b"a/0": b"x", b"b/1": b"y"}
 

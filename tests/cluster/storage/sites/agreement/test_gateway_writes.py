@@ -1,4 +1,4 @@
-"""`gateway cluster put` at a member whose site agrees on the key with others."""
+"""`gateway cluster put` of an all-or-none key at a cluster member."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.cluster.storage.sites.plant import held
 from tests.virtual_time import run
 
 
-def test_a_key_is_put_at_all_sites_or_refused() -> None:
+def test_key_is_written_at_all_sites_or_rejected() -> None:
     async def main() -> None:
         async with plant_of() as plant:
             north, south, _ = plant.sites.values()
@@ -24,10 +24,10 @@ def test_a_key_is_put_at_all_sites_or_refused() -> None:
             await asyncio.sleep(1)
             assert held(south) == held(north) == {b"released/1": b"a"}
             plant.cut("north", "south")
-            assert "south does not answer" in (await member.put(b"released/1", b"b")).error
+            assert "south does not respond" in (await member.put(b"released/1", b"b")).error
             await north.crash()
-            refused = await member.put(b"released/1", b"c")
-            assert "no member speaks for this site now" in refused.error
+            rejected = await member.put(b"released/1", b"c")
+            assert "this site currently has no agent" in rejected.error
             await north.start()
             plant.heal()
             await asyncio.sleep(60)

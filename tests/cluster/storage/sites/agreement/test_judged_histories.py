@@ -1,4 +1,4 @@
-"""Programs at two sites replace one key on a condition while sites fail. porcupine judges what they saw."""
+"""Clients at two sites compare-and-swap one key while sites fail, and porcupine checks their history."""
 
 from __future__ import annotations
 
@@ -72,15 +72,15 @@ def history_of(rule: SiteRule, seed: int) -> list[dict]:
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_what_programs_saw_is_linearizable(rule, porcupine) -> None:
+def test_client_history_is_linearizable(rule, porcupine) -> None:
     confirmed = 0
     for seed in range(SEEDS):
         history = history_of(RULES[rule], seed)
         assert porcupine.is_linearizable(history), f"seed {seed}"
-        confirmed += sum("end" in one for one in history)
+        confirmed += sum("end" in write for write in history)
     assert confirmed > 20 * SEEDS
 
 
-def test_the_judge_notices_a_leader_that_trusts_old_copies(porcupine, monkeypatch) -> None:
+def test_checker_detects_a_leader_that_trusts_stale_copies(porcupine, monkeypatch) -> None:
     monkeypatch.setattr(PassingOn, "digest", lambda *_: b"")
     assert not all(porcupine.is_linearizable(history_of(leading.RULE, seed)) for seed in range(SEEDS))

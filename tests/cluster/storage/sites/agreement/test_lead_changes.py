@@ -1,4 +1,4 @@
-"""Take-overs by restored sites, and rules whose `lead` is added or changed."""
+"""Failover to restored sites, and rules whose `lead` is added or changed."""
 
 from __future__ import annotations
 
@@ -63,8 +63,8 @@ async def restart(sites: Sites, name: str, **options: object) -> None:
 
 
 async def give_back(site: PlantSite) -> None:
-    [answer] = [part.answers["leads"] for part in site.parts if "leads" in part.answers]
-    await answer("POST", msgspec.json.encode({"match": MATCH, "do": "give-back"}), "test")
+    [handler] = [part.answers["leads"] for part in site.parts if "leads" in part.answers]
+    await handler("POST", msgspec.json.encode({"match": MATCH, "do": "give-back"}), "test")
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_a_restored_site_that_takes_over_gets_confirmed_writes_back(options, has
     play(story, **options)
 
 
-def test_a_take_over_keeps_what_a_restored_third_site_confirmed() -> None:
+def test_failover_keeps_what_a_restored_third_site_confirmed() -> None:
     async def story(sites) -> None:
         backup = await write_after_backup(sites)
         sites.heal()
@@ -110,7 +110,7 @@ def test_a_take_over_keeps_what_a_restored_third_site_confirmed() -> None:
 def test_a_write_that_no_site_can_have_confirmed_is_set_aside(options, is_restarted) -> None:
     async def story(sites) -> None:
         await asyncio.sleep(6)
-        sites.loss = 1.0  # the lines still seem to be up
+        sites.loss = 1.0  # the links still appear to be up
         writing = asyncio.create_task(sites.write("north", Put(A, b"unconfirmed")))
         await asyncio.sleep(1)
         sites.loss = 0.0
@@ -126,7 +126,7 @@ def test_a_write_that_no_site_can_have_confirmed_is_set_aside(options, is_restar
     play(story, **options)
 
 
-def test_a_key_from_a_plain_rule_that_the_leader_deleted_before_its_upgrade_stays_deleted() -> None:
+def test_key_deleted_by_the_leader_before_its_upgrade_stays_deleted() -> None:
     async def story(sites) -> None:
         north, south = sites["north"], sites["south"]
         for key in (A, B):

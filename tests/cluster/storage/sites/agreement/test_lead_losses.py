@@ -1,4 +1,4 @@
-"""Led keys outlast empty, restored and deposed leaders."""
+"""Keys with a leading site survive empty, restored and deposed leaders."""
 
 from __future__ import annotations
 
@@ -76,14 +76,21 @@ def test_writes_of_a_deposed_leader_are_recovered_or_dismissed() -> None:
         [warning] = warnings(north)
         assert "3 writes that the leading site does not have are set aside (orders/a, " in warning
 
-        settle = partial(ask, north, "set-aside")
-        assert await settle({"do": "dismiss", "key": "orders/b"}) == {"done": 1, "left": 0, "failed": {}}
-        assert await settle({"do": "dismiss", "key": "orders/b"}) is None
-        assert await settle({"do": "dismiss"}) is None
+        set_aside_request = partial(ask, north, "set-aside")
+        assert await set_aside_request({"do": "dismiss", "key": "orders/b"}) == {
+            "done": 1,
+            "left": 0,
+            "failed": {},
+        }
+        assert await set_aside_request({"do": "dismiss", "key": "orders/b"}) is None
+        assert await set_aside_request({"do": "dismiss"}) is None
         sites.isolate("north")
-        assert "does not answer" in (await settle({"do": "recover", "is_all": True}))["failed"]["orders/a"]
+        assert (
+            "does not respond"
+            in (await set_aside_request({"do": "recover", "is_all": True}))["failed"]["orders/a"]
+        )
         await sites.settle()
-        assert (await settle({"do": "recover", "is_all": True}))["done"] == 2
+        assert (await set_aside_request({"do": "recover", "is_all": True}))["done"] == 2
         assert held(north) == held(south) == {A: stored[0], B: b"old"}
         assert south.copy.get(DETAILS + A).value == stored[1]
         assert b"drawing" in south.contents.chunks.values()
@@ -108,7 +115,7 @@ def test_a_leader_that_never_had_a_copy_removes_nothing() -> None:
 
 
 @pytest.mark.parametrize("first", ["north", "west"])
-def test_a_take_over_keeps_what_a_third_site_confirmed(first) -> None:
+def test_failover_keeps_what_a_third_site_confirmed(first) -> None:
     async def story(sites) -> None:
         sites.isolate("south")
         await sites.write("north", Put(A, b"confirmed by west"))
@@ -148,7 +155,7 @@ def test_an_empty_witness_waits_for_the_lease_of_its_predecessor() -> None:
         await sites.take_over("south")
         sites.isolate("south")
         await sites.restore("west")
-        await sites.restore("north")  # it believes that it leads, in the first epoch
+        await sites.restore("north")  # it assumes that it is the leader, in the first epoch
         for _ in range(20):
             assert len(await leaders()) < 2
             await asyncio.sleep(1)
@@ -158,17 +165,17 @@ def test_an_empty_witness_waits_for_the_lease_of_its_predecessor() -> None:
     play(story, **AUTOMATIC)
 
 
-def test_a_copy_that_falls_behind_is_a_warning_at_both_sites() -> None:
+def test_lagging_copy_is_a_warning_at_both_sites() -> None:
     async def story(sites) -> None:
         north, south = sites["north"], sites["south"]
         await sites.write("north", await workload.writing(north, Kind.OBJECT, A, b"drawing"))
         chunks, north.contents.chunks = north.contents.chunks, {}
         await asyncio.sleep(70)
-        [lead] = (await ask(south, "leads"))["leads"]
-        assert (lead["missing"], lead["is_whole"]) == (1, False)
-        assert lead["age_s"] == pytest.approx(70, abs=1)
-        assert any("the copy here is stale" in text for text in warnings(south))
-        assert any("the copy at south is behind" in text for text in warnings(north))
+        [lead_view] = (await ask(south, "leads"))["leads"]
+        assert (lead_view["missing"], lead_view["is_whole"]) == (1, False)
+        assert lead_view["age_s"] == pytest.approx(70, abs=1)
+        assert any("the local copy is stale" in text for text in warnings(south))
+        assert any("the copy at south is 1 keys behind" in text for text in warnings(north))
         north.contents.chunks = chunks
         await asyncio.sleep(70)
         assert not warnings(north) + warnings(south)
@@ -196,8 +203,8 @@ def test_keys_without_versions_migrate(is_replaced) -> None:
         async with sites:
             await asyncio.sleep(20)
             assert held(north) == held(south) == (copied if is_replaced else {A: b"same", B: b"new"})
-            beside = {"orders/d": "listed before"} | ({} if is_replaced else {"orders/c": "deleted"})
-            assert (await ask(south, "leads"))["beside"] == beside
+            expected = {"orders/d": "listed before"} | ({} if is_replaced else {"orders/c": "deleted"})
+            assert (await ask(south, "leads"))["beside"] == expected
             await ask(south, "set-aside", {"do": "recover", "key": "orders/d"})
             assert held(north)[b"orders/d"] == b"listed before"
             with pytest.raises(SiteRefused, match="paused: upgrade south"):

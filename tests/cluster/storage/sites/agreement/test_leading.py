@@ -1,4 +1,4 @@
-"""One site leads, and another one takes over."""
+"""Leading sites and failover between them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_only_the_leader_writes_and_the_others_have_copies() -> None:
     run(main())
 
 
-def test_another_site_goes_on_after_the_leader_died() -> None:
+def test_another_site_takes_over_after_the_leader_is_lost() -> None:
     async def main() -> None:
         async with Plant(1, leading.parts) as plant:
             north, south, _ = plant.sites.values()
@@ -72,7 +72,7 @@ def test_another_site_goes_on_after_the_leader_died() -> None:
     run(main())
 
 
-def test_people_are_warned_before_other_sites_lack_too_much() -> None:
+def test_warning_is_raised_before_the_rpo_is_exceeded() -> None:
     rules = [
         SiteRule(match="recipes/*", at=["north", "south"], lead="north", rpo="10m"),
         SiteRule(match="notes/*", at=["north", "south"], rpo="10m"),
@@ -89,8 +89,8 @@ def test_people_are_warned_before_other_sites_lack_too_much() -> None:
             assert not north.parts[0].troubles()
             await asyncio.sleep(200)
             notes, recipes = sorted(north.parts[0].troubles())
-            assert notes.startswith("notes/*: south lacks changes of the last")
-            assert recipes.endswith("and may lack those of 10m at most")
+            assert notes.startswith("notes/*: south is ")
+            assert recipes.endswith("behind, and the rpo is 10m")
             plant.heal()
             await asyncio.sleep(60)
             assert not north.parts[0].troubles()
@@ -122,18 +122,18 @@ def test_devices_are_commanded_only_from_the_site_that_leads() -> None:
 
 
 def ask(site, method="GET", **body):
-    """As `gateway cluster take-over`."""
+    """Send a request as `gateway cluster take-over` does."""
     return site.parts[0].answers["leads"](method, msgspec.json.encode(body), "ann")
 
 
-def test_somebody_has_a_site_take_over_and_give_back() -> None:
+def test_operator_takes_over_and_gives_back_leadership() -> None:
     async def main() -> None:
         async with Plant(1, lambda site: parts_with([BY_HAND], site)) as plant:
             await asyncio.sleep(2)
             north, south, _ = plant.sites.values()
             take_over = {"match": "recipes/*", "do": "take-over"}
             await north.engine.change(Put(b"recipes/1", b"a"))
-            await ask(south, "POST", **take_over)  # in peace: nothing is lost
+            await ask(south, "POST", **take_over)  # a planned handover loses nothing
             await south.engine.change(Put(b"recipes/1", b"b"))
             with pytest.raises(GatewayError, match="south, which leads these keys"):
                 await north.engine.change(Put(b"recipes/1", b"c"))
@@ -145,9 +145,11 @@ def test_somebody_has_a_site_take_over_and_give_back() -> None:
             plant.cut("north", "south")
             await north.engine.change(Put(b"recipes/2", b"only north"))
             await asyncio.sleep(100)
-            answer = await ask(south, "POST", **take_over)
-            assert answer.code == 428
-            assert answer.fault.startswith("north does not answer, and what north wrote in the last 10")
+            response = await ask(south, "POST", **take_over)
+            assert response.code == 428
+            assert response.fault.startswith(
+                "north does not respond, and writes made at north in the last 10"
+            )
             assert (await ask(south, "POST", **take_over, is_confirmed=True)).code == 200
             await south.engine.change(Put(b"recipes/1", b"after"))
             plant.heal()
@@ -163,10 +165,10 @@ def test_somebody_has_a_site_take_over_and_give_back() -> None:
 
 
 @pytest.mark.long
-def test_two_sites_never_lead_whatever_fails() -> None:
-    found = [leading.simulate(seed) for seed in range(3)]
-    assert sum(writes for writes, _ in found) > 50
-    assert sum(changes for _, changes in found) > 1
+def test_two_sites_never_lead_at_once_under_faults() -> None:
+    results = [leading.simulate(seed) for seed in range(3)]
+    assert sum(writes for writes, _ in results) > 50
+    assert sum(changes for _, changes in results) > 1
 
 
 @pytest.mark.long
@@ -180,7 +182,7 @@ def lends_the_lead_before_the_last_lease_is_over(patch) -> None:
 
 
 def counts_from_when_the_witness_answers(patch) -> None:
-    """Not from when it was asked, and without what clocks may drift."""
+    """Start the lease at the response instead of the request, with no allowance for clock drift."""
     renew = Leads.renew
 
     async def late(self, rule, **options):
@@ -210,7 +212,7 @@ def confirms_what_no_other_site_has(patch) -> None:
     ],
     ids=lambda mutant: mutant.__name__,
 )
-def test_a_wrong_decision_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mutant_is_detected(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
     with pytest.raises(
         AssertionError, match=r"two sites lead|were acknowledged|confirmed_writes_are_elsewhere"

@@ -1,4 +1,6 @@
-"""A rule holds from the first write on a gateway that has it, also before the agent has stored its guard."""
+"""A rule applies from the first write on a gateway that has it, even before the agent has
+stored its guard.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +50,7 @@ def test_a_write_waits_until_the_agent_has_the_rule(new: SiteRule) -> None:
         rules: list[SiteRule] = []
         async with Plant(1, lambda site: parts_with(rules, site)) as plant:
             north, south = plant["north"], plant["south"]
-            copy = StoreCopy(north.engine)  # of a member that does not speak for the site
+            copy = StoreCopy(north.engine)  # the copy of a member that is not the agent
             following = asyncio.create_task(copy.run())
             engine = AskingEngine(north.engine, copy, guards=RuleGuards([new], "north"))
             await engine.change(Put(b"other", b"x"))
@@ -61,9 +63,9 @@ def test_a_write_waits_until_the_agent_has_the_rule(new: SiteRule) -> None:
             writing = asyncio.create_task(engine.change(Put(b"a/1", b"v")))
             await asyncio.sleep(3)
             rules.append(new)
-            for one in (south, north):
-                await one.crash()
-                await one.start()
+            for restarted in (south, north):
+                await restarted.crash()
+                await restarted.start()
             assert (await writing).is_done
             await asyncio.sleep(1)
             assert held(south) == {b"a/1": b"v"}
@@ -72,30 +74,32 @@ def test_a_write_waits_until_the_agent_has_the_rule(new: SiteRule) -> None:
     run(main())
 
 
-def test_only_a_missing_guard_holds_a_write_back() -> None:
-    def why(one: SiteRule, change: Put | Delete, store: dict[bytes, bytes], own: str = "north") -> str:
+def test_only_a_missing_guard_delays_a_write() -> None:
+    def delay_reason(
+        site_rule: SiteRule, change: Put | Delete, store: dict[bytes, bytes], own: str = "north"
+    ) -> str:
         items = {key: Item(value, 1, 1) for key, value in store.items()}
-        return RuleGuards([one], own).why_not_yet([change], items.get)
+        return RuleGuards([site_rule], own).why_not_yet([change], items.get)
 
     put, led = Put(b"a/1", b""), rule(lead="north")
-    assert why(rule(all_or_none=True), Delete(b"", b"b"), {}).startswith(NEW)
-    assert not why(rule(all_or_none=True), put, {guard_of_prefix(b"a/"): b"there"})
-    assert not why(rule(all_or_none=True), put, {}, own="west")
-    assert not why(rule(), put, {})
-    assert why(led, put, {}), "it may be the empty replacement of a leader"
-    assert not why(led, put, {IDENTITY: b""})
-    assert why(led, put, {}, own="south")
+    assert delay_reason(rule(all_or_none=True), Delete(b"", b"b"), {}).startswith(NEW)
+    assert not delay_reason(rule(all_or_none=True), put, {guard_of_prefix(b"a/"): b"there"})
+    assert not delay_reason(rule(all_or_none=True), put, {}, own="west")
+    assert not delay_reason(rule(), put, {})
+    assert delay_reason(led, put, {}), "it may be the empty replacement of a leader"
+    assert not delay_reason(led, put, {IDENTITY: b""})
+    assert delay_reason(led, put, {}, own="south")
     taken_over = {IDENTITY: b"", LEADS + b"a/*": encode(Lead(2, "south"))}
-    assert why(led, put, taken_over)
-    assert not why(led, put, taken_over, own="south")
+    assert delay_reason(led, put, taken_over)
+    assert not delay_reason(led, put, taken_over, own="south")
 
 
-def test_a_later_rule_of_the_same_prefix_takes_no_guard_away() -> None:
+def test_later_rule_with_the_same_prefix_does_not_remove_a_guard() -> None:
     guards = RuleGuards([rule("a", all_or_none=True), rule("a*")], "north")
     assert list(guards.wanted({}.get)) == [guard_of_prefix(b"a")]
 
 
-def test_an_object_does_not_pass_a_new_rule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_object_upload_does_not_bypass_a_new_rule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(new_rules, "GUARD_S", 0.1)
 
     async def scene(member) -> None:
@@ -106,7 +110,7 @@ def test_an_object_does_not_pass_a_new_rule(tmp_path: Path, monkeypatch: pytest.
     with_member(tmp_path, scene)
 
 
-def test_no_command_goes_before_the_agent_says_which_site_leads(tmp_path: Path) -> None:
+def test_commands_are_blocked_until_the_agent_reports_the_leading_site(tmp_path: Path) -> None:
     config = site(tmp_path / "site", members=f'{{1: "127.0.0.1:{free_port()}"}}')
     begin(config, tmp_path, is_joining=False)
 
@@ -122,7 +126,7 @@ def test_no_command_goes_before_the_agent_says_which_site_leads(tmp_path: Path) 
         )
         async with supervisor, asyncio.timeout(patience(20)):
             await member.start(section_of(config)[1])
-            while not await member.leads():  # noqa: ASYNC110 - an election
+            while not await member.leads():  # noqa: ASYNC110 - waits for the election
                 await asyncio.sleep(0.05)
             rules[0] = rule(lead="south", commands=True)
             assert not await member.leads()
@@ -132,14 +136,14 @@ def test_no_command_goes_before_the_agent_says_which_site_leads(tmp_path: Path) 
 
 @pytest.mark.kills
 @pytest.mark.long
-def test_people_are_told_why_their_write_waits_in_vain(tmp_path: Path) -> None:
+def test_write_without_an_agent_fails_with_an_explanation(tmp_path: Path) -> None:
     sites = RealSites(tmp_path, rules=[{"match": "a/*", "at": BOTH, "all_or_none": True}])
     north, south = sites["north"], sites["south"]
     try:
-        north.members.begin()  # without the process in which the agent runs
+        north.members.begin()  # without the storage process, in which the agent runs
         assert "done" in north.cluster("put", "b/1", "x")
         assert NEW in north.cluster("put", "a/1", "early")
-        assert "there is no key" in north.cluster("get", "a/1")
+        assert "key a/1 does not exist" in north.cluster("get", "a/1")
         south.start()
         north.storages[1].start()
         until(lambda: "done" in north.cluster("put", "a/1", "v"), "the write")

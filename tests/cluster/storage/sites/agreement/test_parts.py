@@ -8,9 +8,9 @@ from gateway.cluster.storage.sites import parts
 from gateway.cluster.storage.sites.ports import SiteRequest
 
 
-def test_no_two_questions_have_the_same_name() -> None:
+def test_request_types_have_unique_names() -> None:
     assert parts.parts_of
-    ours = [kind for kind in SiteRequest.__subclasses__() if kind.__module__.startswith("gateway.")]
-    assert len(ours) > 10
-    twice = [name for name, count in Counter(kind.__name__ for kind in ours).items() if count > 1]
-    assert not twice, "a line tells questions by their names"
+    request_types = [kind for kind in SiteRequest.__subclasses__() if kind.__module__.startswith("gateway.")]
+    assert len(request_types) > 10
+    twice = [name for name, count in Counter(kind.__name__ for kind in request_types).items() if count > 1]
+    assert not twice, "requests between sites are dispatched by name"

@@ -1,4 +1,4 @@
-"""A site that does not lead passes writes on to the one that does."""
+"""A site that is not the leader forwards writes to the leading site."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KEY = b"orders/1"
 
 
 def play(story) -> None:
-    """`story(plant, write)`: `write` is that of a program at south."""
+    """Run `story(plant, write)`, where `write` writes as a client at south."""
 
     async def main() -> None:
         async with Plant(1, lambda site: parts_with([RULE], site)) as plant:
@@ -39,12 +39,12 @@ def if_revision(revision: int, value: bytes) -> Transaction:
     return Transaction((Check(KEY, revision=revision),), (Put(KEY, value),))
 
 
-def test_the_writer_finds_its_write_at_both_sites_at_once() -> None:
+def test_forwarded_write_is_immediately_visible_at_both_sites() -> None:
     async def story(plant, write) -> None:
         north, south, _ = plant.sites.values()
-        begun_s = asyncio.get_running_loop().time()
+        started_s = asyncio.get_running_loop().time()
         outcome = await write(Put(KEY, b"a"))
-        assert asyncio.get_running_loop().time() - begun_s < 0.3
+        assert asyncio.get_running_loop().time() - started_s < 0.3
         assert held(north) == held(south) == {KEY: b"a"}
         assert outcome.revision == south.copy.get(KEY).changed
         await write(Delete(KEY))
@@ -53,7 +53,7 @@ def test_the_writer_finds_its_write_at_both_sites_at_once() -> None:
     play(story)
 
 
-def test_conditions_are_judged_by_what_the_leader_has() -> None:
+def test_conditions_are_evaluated_at_the_leader() -> None:
     async def story(plant, write) -> None:
         north, south, _ = plant.sites.values()
         first = await write(if_revision(0, b"a"))
@@ -63,14 +63,14 @@ def test_conditions_are_judged_by_what_the_leader_has() -> None:
         assert second.is_done
         assert not (await write(if_revision(first.revision, b"old"))).is_done
         await north.engine.change(Put(KEY, b"of north"))
-        assert south.copy.get(KEY).changed == second.revision  # it has not heard of it yet
+        assert south.copy.get(KEY).changed == second.revision  # not replicated yet
         assert not (await write(if_revision(second.revision, b"lost update"))).is_done
         assert held(north) == held(south) == {KEY: b"of north"}
 
     play(story)
 
 
-def test_no_update_is_lost_where_both_sites_count() -> None:
+def test_no_update_is_lost_when_both_sites_increment() -> None:
     async def story(plant, write) -> None:
         async def count(site, change) -> None:
             for _ in range(15):
@@ -92,11 +92,14 @@ def test_no_update_is_lost_where_both_sites_count() -> None:
 @pytest.mark.parametrize(
     ("operation", "reason"),
     [
-        (Transaction((), (Put(KEY, b""), Put(b"own", b""))), "found own beside keys of orders/"),
-        (Delete(b"orders/", b"orders0"), "found a range of keys, or an object, of orders/.: ask at north"),
+        (Transaction((), (Put(KEY, b""), Put(b"own", b""))), "found own together with keys of orders/"),
+        (
+            Delete(b"orders/", b"orders0"),
+            "found a range of keys, or an object, under orders/.: send this write to north",
+        ),
     ],
 )
-def test_what_the_leader_cannot_write_is_refused(operation, reason) -> None:
+def test_write_that_cannot_be_forwarded_is_rejected(operation, reason) -> None:
     async def story(plant, write) -> None:
         with pytest.raises(GatewayError, match=f"nothing was written: {reason}"):
             await write(operation)
@@ -105,7 +108,7 @@ def test_what_the_leader_cannot_write_is_refused(operation, reason) -> None:
     play(story)
 
 
-def test_the_leader_writes_nothing_but_keys_of_the_rule() -> None:
+def test_leader_accepts_forwarded_writes_only_for_keys_of_the_rule() -> None:
     async def story(plant, _write) -> None:
         for site, key in (("west", KEY), ("south", b"own"), ("south", b"\x00applications/x")):
             with pytest.raises(SiteRefused):
@@ -115,7 +118,7 @@ def test_the_leader_writes_nothing_but_keys_of_the_rule() -> None:
     play(story)
 
 
-def test_the_answer_says_whether_it_may_be_written_when_the_line_fails() -> None:
+def test_error_after_a_link_failure_says_whether_the_write_may_apply() -> None:
     async def story(plant, write) -> None:
         values = histories.record(plant["north"])
         plant.cut("north", "south")
@@ -123,7 +126,7 @@ def test_the_answer_says_whether_it_may_be_written_when_the_line_fails() -> None
             await write(Put(KEY, b"refused"))
         plant.heal()
         plant.cut("north", "south", one_way=True)
-        with pytest.raises(NoAnswer, match="it may be written still") as unsure:
+        with pytest.raises(NoAnswer, match="the write may still be applied") as unsure:
             await write(Put(KEY, b"unsure"))
         assert unsure.value.may_have_happened
         plant.heal()
@@ -133,7 +136,7 @@ def test_the_answer_says_whether_it_may_be_written_when_the_line_fails() -> None
     play(story)
 
 
-def test_a_write_that_is_on_its_way_is_not_taken_back() -> None:
+def test_forwarded_write_in_flight_is_not_cancelled_by_a_timeout() -> None:
     async def story(plant, _write) -> None:
         south = plant["south"]
         plant.cut("north", "south", one_way=True)
@@ -145,7 +148,7 @@ def test_a_write_that_is_on_its_way_is_not_taken_back() -> None:
     play(story)
 
 
-def test_a_question_that_comes_twice_is_written_once() -> None:
+def test_duplicate_forwarded_request_is_applied_once() -> None:
     async def story(plant, _write) -> None:
         values = histories.record(plant["north"])
         for _ in range(2):
@@ -157,10 +160,10 @@ def test_a_question_that_comes_twice_is_written_once() -> None:
 
 @pytest.mark.parametrize("name", ["north", "south"])
 @pytest.mark.parametrize("after_s", [0.001, 0.035])
-def test_a_write_outlasts_the_agent_of_either_site(name, after_s) -> None:
+def test_write_survives_an_agent_restart_at_either_site(name, after_s) -> None:
     async def story(plant, _write) -> None:
         south, values = plant["south"], histories.record(plant["north"])
-        copy = StoreCopy(south.engine)  # of another member
+        copy = StoreCopy(south.engine)  # the copy of another member
         following = asyncio.create_task(copy.run())
         writing = asyncio.create_task(AskingEngine(south.engine, copy).change(Put(KEY, b"a")))
         await asyncio.sleep(after_s)
@@ -173,7 +176,7 @@ def test_a_write_outlasts_the_agent_of_either_site(name, after_s) -> None:
     play(story)
 
 
-def test_a_refused_write_can_be_repeated_with_its_identity() -> None:
+def test_rejected_write_can_be_retried_with_its_identity() -> None:
     async def story(plant, write) -> None:
         identity, values = (
             WriteIdentity(await plant["south"].engine.open_session(), 1),
@@ -190,7 +193,7 @@ def test_a_refused_write_can_be_repeated_with_its_identity() -> None:
     play(story)
 
 
-def test_nothing_is_written_while_the_lead_is_handed_over() -> None:
+def test_nothing_is_written_during_a_leadership_handover() -> None:
     async def story(plant, write) -> None:
         await plant["north"].parts[0].leads.stop(RULE, "south")
         with pytest.raises(GatewayError, match="south is about to lead these keys: try again"):

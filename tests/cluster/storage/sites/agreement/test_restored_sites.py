@@ -37,14 +37,14 @@ AGREED, STEPS, WAIT, LED = (
 def back_up_when(
     sites: Sites, name: str, prefix: bytes, holds: Callable[[bytes], object]
 ) -> asyncio.Future[bytes]:
-    """Return a future for the backup of the moment when the site stores a matching value under the prefix."""
+    """Return a future for a backup taken when the site first stores a matching value under `prefix`."""
     backup = asyncio.get_running_loop().create_future()
 
-    def look(key: bytes, value: bytes | None) -> None:
+    def on_change(key: bytes, value: bytes | None) -> None:
         if not backup.done() and key.startswith(prefix) and value is not None and holds(value):
             backup.set_result(sites.backup(name))
 
-    observe(sites[name], look)
+    observe(sites[name], on_change)
     return backup
 
 
@@ -75,7 +75,7 @@ def test_a_write_in_a_backup_does_not_replace_a_newer_one(case: str, monkeypatch
             history = record(sites["north" if restored == "south" else "south"])
             await sites.restart(restored, backup=backup.result())
             with monkeypatch.context() as patch:
-                if case == "decided":  # the other site answers before its greeting has arrived
+                if case == "decided":  # the other site responds before its handshake has arrived
                     patch.setattr(ChangeStream, "level", lambda *_: None)
                 await asyncio.sleep(1)
             await asyncio.sleep(20)
@@ -103,7 +103,7 @@ def test_a_forwarded_write_that_never_arrived_is_not_sent_after_a_restore() -> N
 
 
 @pytest.mark.parametrize("is_remembered", [True, False])
-def test_a_committed_step_in_a_backup_is_kept_or_comes_back(is_remembered: bool, monkeypatch) -> None:
+def test_committed_step_in_a_backup_is_kept_or_replicated_again(is_remembered: bool, monkeypatch) -> None:
     if not is_remembered:
         monkeypatch.setattr(Committed, "adding", lambda self, _number: self)
 
@@ -131,7 +131,7 @@ def test_an_aborted_step_in_a_backup_is_undone() -> None:
             await asyncio.sleep(1)
             backup = back_up_when(sites, "south", PROMISES, bool)
             sites.cut("north", "west")
-            with pytest.raises(GatewayError, match="west does not answer"):
+            with pytest.raises(GatewayError, match="west does not respond"):
                 await sites.program("north").change(Put(KEY, b"step"))
             sites.heal()
             await asyncio.sleep(20)
@@ -145,7 +145,7 @@ def test_an_aborted_step_in_a_backup_is_undone() -> None:
 
 @pytest.mark.parametrize("is_command", [True, False])
 @pytest.mark.parametrize("case", ["begun", "forwarded", "at the leader"])
-def test_a_waiting_writer_outlasts_the_agent_and_writes_once(case: str, is_command: bool) -> None:
+def test_waiting_write_survives_an_agent_restart_and_applies_once(case: str, is_command: bool) -> None:
     rule, writer, restarted, prefix, holds = IN_FLIGHT[case]
 
     async def main() -> None:
@@ -179,5 +179,5 @@ def test_only_the_latest_ranges_of_committed_writes_are_kept() -> None:
 
 
 @pytest.mark.long
-def test_a_forwarded_file_keeps_its_content_if_the_leader_is_restored_during_the_call() -> None:
+def test_forwarded_file_keeps_its_content_if_leader_is_restored_mid_call() -> None:
     assert try_seed(2030) is None

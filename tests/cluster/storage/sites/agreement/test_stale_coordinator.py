@@ -1,4 +1,4 @@
-"""A site that has lost a write does not replace it by a write whose condition assumes that it is absent."""
+"""A site that has lost a write does not overwrite it with a write conditioned on the key being absent."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ KINDS = [True, "undo"]
 
 def block(monkeypatch: pytest.MonkeyPatch, kinds: tuple[type, ...], *, for_s: float) -> None:
     """Make requests of these kinds fail for a while. All other requests pass."""
-    now_s, ask = asyncio.get_running_loop().time, PlantSite.ask
+    now_s, original_ask = asyncio.get_running_loop().time, PlantSite.ask
     until_s = now_s() + for_s
 
     async def ask_unless_blocked(self, site, request, **options):
         if isinstance(request, kinds) and now_s() < until_s:
-            raise SiteSilent(f"{site} does not answer", may_have_happened=False)
-        return await ask(self, site, request, **options)
+            raise SiteSilent(f"{site} does not respond", may_have_happened=False)
+        return await original_ask(self, site, request, **options)
 
     monkeypatch.setattr(PlantSite, "ask", ask_unless_blocked)
 
@@ -55,7 +55,7 @@ def test_a_condition_is_not_decided_by_a_store_that_lost_the_key(
 ) -> None:
     async def main() -> None:
         async with sites_with({"match": "a/*", "all_or_none": kind}) as sites:
-            after_s = 20 if loss == "restored later" else 1  # by then the stream has reported its place
+            after_s = 20 if loss == "restored later" else 1  # by then the stream has reported its position
             backup = await lose_a_write(sites, is_empty=loss == "empty", after_s=after_s)
             block(monkeypatch, (Greet,), for_s=1)
             block(monkeypatch, (Changed,), for_s=6)
@@ -74,7 +74,7 @@ def test_a_condition_is_not_decided_by_a_store_that_lost_the_key(
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_write_without_a_condition_waits_only_for_the_greeting(
+def test_unconditional_write_waits_only_for_the_handshake(
     kind: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:

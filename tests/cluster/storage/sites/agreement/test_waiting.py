@@ -28,17 +28,17 @@ def test_a_write_waits_until_another_site_has_it() -> None:
             condition = Check(b"alarms/1", revision=outcome.revision)
             assert (await engine.change(Transaction((condition,), (Put(b"alarms/1", b"b"),)))).is_done
             plant.cut("north", "south")
-            with pytest.raises(GatewayError, match="nothing was written: no other site answers"):
+            with pytest.raises(GatewayError, match="nothing was written: no other site that may store"):
                 await engine.change(Put(b"alarms/1", b"c"))
             assert north.engine.store.get(b"alarms/1").value == b"b"
             assert (await engine.change(Put(b"notes/1", b"c"))).is_done
-            (trouble,) = north.parts[0].troubles()
-            assert trouble == "notes/*: writes go on without another site that has them"
+            (warning,) = north.parts[0].troubles()
+            assert warning == "notes/*: writes are being confirmed although no other site has them"
             assert (await engine.change(Put(b"others", b"c"))).is_done
             plant.heal()
             await asyncio.sleep(60)
             assert not north.parts[0].troubles()
-            plant.cut("south", "north", one_way=True)  # it arrives, and nobody hears so
+            plant.cut("south", "north", one_way=True)  # the write arrives, but its acknowledgement is lost
             north.is_reached = lambda _site: True
             with pytest.raises(NoAnswer, match="no other site has confirmed it yet"):
                 await engine.change(Put(b"alarms/1", b"d"))
@@ -57,7 +57,7 @@ def test_no_acknowledged_write_is_lost_over_many_seeds() -> None:
 
 
 @pytest.mark.long
-def test_an_early_confirmation_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_early_confirmation_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(WaitingWrites, "concerns", lambda *_: False)
     with pytest.raises(AssertionError, match="was acknowledged, south has"):
         sum(map(simulate, range(20)))

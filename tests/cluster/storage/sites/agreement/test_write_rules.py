@@ -1,4 +1,4 @@
-"""`keep` holds from the write itself, and a key is written only at the sites of its rule."""
+"""`keep` applies from the moment of the write, and a key can be written only at the sites of its rule."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_a_kept_key_is_locked_by_the_transaction_that_writes_it(kind: str) -> No
     run(main())
 
 
-def test_only_the_keys_that_a_transaction_leaves_behind_are_locked() -> None:
+def test_only_keys_that_exist_after_a_transaction_are_locked() -> None:
     async def main() -> None:
         async with sites_with({"match": "a/free/*"}, {"match": "a/*", "keep": "1d"}) as sites:
             otherwise = Put(b"a/2", b""), Put(b"a/3", b""), Delete(b"a/3"), Put(b"a/free/1", b"")
@@ -75,8 +75,8 @@ def test_only_the_keys_that_a_transaction_leaves_behind_are_locked() -> None:
 def test_a_lease_ends_without_deleting_a_kept_key(kind: str, *, is_rule_new: bool) -> None:
     async def main() -> None:
         free = {"match": "a/*", **KINDS[kind]}
-        kept = {**free, "keep": "1d"}
-        async with sites_with(free if is_rule_new else kept) as sites:
+        with_keep = {**free, "keep": "1d"}
+        async with sites_with(free if is_rule_new else with_keep) as sites:
             program = sites.program("north")
             lease = (await program.change(Grant(3_600_000))).revision
             puts = *labelled(b"a/1", b"x", unit="g").then, Put(b"b/1", b"")
@@ -85,11 +85,11 @@ def test_a_lease_ends_without_deleting_a_kept_key(kind: str, *, is_rule_new: boo
             )
             if is_rule_new:
                 for name in BOTH:
-                    await sites.restart(name, rules=[rule_of(**kept)])
+                    await sites.restart(name, rules=[rule_of(**with_keep)])
                 await asyncio.sleep(20)
             assert (await sites.program("north").change(Revoke(lease))).is_done
             await asyncio.sleep(20)
-            for name in rule_of(**kept).at:
+            for name in rule_of(**with_keep).at:
                 store = sites[name].engine.store
                 assert held(sites[name]) == {b"a/1": b"x"}
                 assert store.get(DETAILS + b"a/1").changed == store.get(b"a/1").changed
@@ -104,7 +104,7 @@ def test_a_step_that_is_undone_leaves_no_lock() -> None:
         rule = {"match": "a/*", "keep": "1d", "all_or_none": "undo"}
         async with sites_with(rule, names=[*BOTH, "west"]) as sites:
             sites.cut("north", "west")
-            with pytest.raises(GatewayError, match="west does not answer"):
+            with pytest.raises(GatewayError, match="west does not respond"):
                 await sites.program("north").change(Put(b"a/1", b"x"))
             sites.heal()
             await asyncio.sleep(30)
@@ -114,7 +114,7 @@ def test_a_step_that_is_undone_leaves_no_lock() -> None:
     run(main())
 
 
-def test_a_site_that_the_rule_does_not_name_refuses_writes_but_not_deletions() -> None:
+def test_site_outside_the_rule_rejects_writes_but_allows_deletions() -> None:
     async def main() -> None:
         async with sites_with({"match": "a/both/*"}, {"match": "a/*", "at": ["north"]}) as sites:
             program = sites.program("south")
@@ -128,7 +128,7 @@ def test_a_site_that_the_rule_does_not_name_refuses_writes_but_not_deletions() -
     run(main())
 
 
-def test_a_write_that_can_never_be_agreed_is_invalid() -> None:
+def test_all_or_none_write_with_a_lease_is_invalid() -> None:
     async def main() -> None:
         async with sites_with({"match": "a/*", "all_or_none": True}) as sites:
             program = sites.program("north")
@@ -145,7 +145,7 @@ def test_a_member_applies_the_rules_to_commands_and_direct_clients(tmp_path: Pat
     rules = [{"match": "a/*", "at": ["north"], "keep": "1d"}, {"match": "b/*", "at": ["south"]}]
     north = RealSites(tmp_path, rules=rules)["north"]
     try:
-        north.members.begin()  # without the process in which the agent runs
+        north.members.begin()  # without the storage process, in which the agent runs
         assert "done" in north.cluster("put", "a/2", "x")
         assert "kept until" in north.cluster("delete", "a/2")
         assert "b/1 may not be stored at north" in north.cluster("put", "b/1", "x")

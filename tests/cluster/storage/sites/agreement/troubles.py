@@ -1,4 +1,4 @@
-"""What goes wrong between sites, decided by a seed."""
+"""Seeded fault injection between sites."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from tests.cluster.storage.sites.plant import Plant
 
 
 async def trouble(plant: Plant, chance: random.Random, *, until_s: float) -> None:
-    """Lines that fail, lose, delay and go one way, agents that die, answers of stores that get lost."""
+    """Inject link cuts, one-way links, loss, delay, agent crashes and lost store responses
+    until `until_s`.
+    """
     now_s = asyncio.get_running_loop().time
     while now_s() < until_s:
         await asyncio.sleep(chance.expovariate(1 / 8))
@@ -33,13 +35,13 @@ async def trouble(plant: Plant, chance: random.Random, *, until_s: float) -> Non
                     await site.start()
             case _:
                 plant.heal()
-                for one in plant.sites.values():
-                    if not one.is_running:
-                        await one.start()
+                for stopped in plant.sites.values():
+                    if not stopped.is_running:
+                        await stopped.start()
 
 
 async def lose_sites(plant: Plant, chance: random.Random, *, until_s: float) -> None:
-    """One after the other is cut off, in one direction or both, or dead: often until another takes over."""
+    """Crash or cut off one site at a time, in one or both directions, often long enough for a failover."""
     now_s = asyncio.get_running_loop().time
     while now_s() < until_s:
         await asyncio.sleep(chance.random() * 20)
@@ -60,7 +62,7 @@ async def lose_sites(plant: Plant, chance: random.Random, *, until_s: float) -> 
 
 
 async def recover(plant: Plant, *, after_s: float) -> None:
-    """Everything works again, for so long."""
+    """Remove all faults, restart stopped sites and run for `after_s`."""
     plant.heal()
     plant.delay_s = 0.02
     for site in plant.sites.values():

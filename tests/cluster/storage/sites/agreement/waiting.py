@@ -28,7 +28,7 @@ def parts(site):
 
 
 def simulate(seed) -> int:
-    """Nothing that was acknowledged is lost when the site that took it dies."""
+    """Check that no acknowledged write is lost with the site that accepted it. Return the last such write."""
 
     async def main() -> int:
         chance, acknowledged, now_s = random.Random(f"waiting {seed}"), 0, asyncio.get_running_loop().time
@@ -54,14 +54,16 @@ def simulate(seed) -> int:
 
             writing = asyncio.create_task(write())
             await trouble(plant, chance, until_s=until_s)
-            await north.crash()  # for ever, with its store
+            await north.crash()  # permanently, including its store
             running.cancel()
             if not south.is_running:
                 await south.start()
             acknowledged = await writing
             item = south.engine.store.get(b"alarms/1")
-            found = 0 if item is None else int(item.value)
-            assert found >= acknowledged, f"seed {seed}: {acknowledged} was acknowledged, south has {found}"
+            replicated = 0 if item is None else int(item.value)
+            assert replicated >= acknowledged, (
+                f"seed {seed}: {acknowledged} was acknowledged, south has {replicated}"
+            )
             assert not [*north.failures, *south.failures]
             check(recorder.history)  # north stays lost, so there is no final state to compare
         return acknowledged
