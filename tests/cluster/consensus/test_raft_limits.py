@@ -146,7 +146,7 @@ def test_committed_entry_is_never_overwritten() -> None:
     core = stage.actors[2].strategy._core
     with pytest.raises(InvariantError, match="cannot truncate entry 1: entries up to"):
         core.log.truncate(1)
-    with pytest.raises(InvariantError, match="term 0 after 1"):
+    with pytest.raises(InvariantError, match="term went backwards from 1 to 0"):
         core.set_state(0, 0)
     send(stage, 1, 2, Append(1, 0, 0, 1, 1, (entry(1, data=b"other"),)))
     assert stage.actors[2].book().entries[1].data == b""
@@ -168,9 +168,9 @@ def saved(*records: Record) -> Saved:
 
 
 def test_log_with_a_gap_or_unknown_record_is_rejected() -> None:
-    with pytest.raises(InvariantError, match="3 of term 1 behind 1 of 1"):
+    with pytest.raises(InvariantError, match="3 of term 1 cannot follow entry 1 of term 1"):
         saved(entry(1), entry(3))
-    with pytest.raises(InvariantError, match="2 of term 1 behind 1 of 2"):
+    with pytest.raises(InvariantError, match="2 of term 1 cannot follow entry 1 of term 2"):
         saved(entry(1, 2), entry(2, 1))
     with pytest.raises(InvariantError, match="unexpected record of kind 30"):
         saved(Record(30, 1, 1))

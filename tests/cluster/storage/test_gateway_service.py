@@ -117,8 +117,7 @@ def test_application_receives_only_tags_that_it_currently_may_read(site: SimpleN
             try:
                 stub.ReadTags(request, metadata=metadata, timeout=patience(10))
             except grpc.RpcError as error:
-                # as all
-                return error.code() is grpc.StatusCode.PERMISSION_DENIED  # type: ignore[attr-defined]
+                return error.code() is grpc.StatusCode.PERMISSION_DENIED  # type: ignore[attr-defined]  # gRPC
             return False
 
         until(is_denied, "the new rights")

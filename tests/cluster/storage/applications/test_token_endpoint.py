@@ -25,7 +25,7 @@ GRANT = {"grant_type": "client_credentials"}
 
 
 @in_loop
-async def test_a_stranger_gets_a_token() -> None:
+async def test_third_party_client_gets_a_token() -> None:
     member = Member(SystemClock())
     secret = await member.add("mes", "read *")
     server = HttpServer(TokenEndpoint(member.issuer).routes())
@@ -49,7 +49,7 @@ async def test_a_stranger_gets_a_token() -> None:
         await server.stop()
 
 
-test_a_stranger_gets_a_token = pytest.mark.interop(test_a_stranger_gets_a_token)
+test_third_party_client_gets_a_token = pytest.mark.interop(test_third_party_client_gets_a_token)
 
 
 @in_loop

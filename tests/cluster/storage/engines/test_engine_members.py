@@ -82,8 +82,7 @@ def test_client_histories_are_linearizable(new_servers: Any, new_engine: Any, tm
 
         stopped = asyncio.Event()
         copying = background.launch(follow(make, stopped))
-        # has what they use
-        users = Users(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]
+        users = Users(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]  # duck-typed
         try:
             users.await_progress(within_s=60)
             for round_number in range(6):

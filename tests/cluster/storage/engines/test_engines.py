@@ -130,7 +130,7 @@ def test_acknowledged_serial_is_never_applied_again(make: Make) -> None:
             session = await engine.open_session()
             for serial in range(1, 40):
                 await engine.change(Put(b"k", b"%d" % serial), WriteIdentity(session, serial, serial - 1))
-            with pytest.raises(GatewayError, match="settled"):
+            with pytest.raises(GatewayError, match="already acknowledged"):
                 await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1))
             assert (await engine.look(b"k")).held[0].value == b"39"
             await engine.change(Close(session))

@@ -40,7 +40,7 @@ def test_acknowledged_results_are_deleted_and_never_applied_again(etcd: EtcdMemb
             session = await engine.open_session()
             for serial in range(1, 100):
                 await engine.change(Put(b"k", b"%d" % serial), WriteIdentity(session, serial, serial - 1))
-            with pytest.raises(GatewayError, match="settled"):
+            with pytest.raises(GatewayError, match="already acknowledged"):
                 await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1))
             assert (await engine.look(b"k")).held[0].value == b"99"
             assert await count_keys(etcd, f"edge-gateway/{name}/answers/") < 20
