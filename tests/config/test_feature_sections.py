@@ -152,10 +152,10 @@ def test_schema_includes_the_section_despite_a_model_name_clash(tmp_path):
         ({"section": "'nowhere:Model'"}, "feature greeting failed to load: ModuleNotFoundError"),
         ({"section": "'config:MISSING'"}, "feature greeting failed to load: AttributeError"),
         ({"section": "'config:fail'"}, "as the model of 'greeting', expected a Model"),
-        ({"section": "'config:HttpSection', read='config:fail'"}, "feature greeting fails: KeyError: 'lost'"),
+        ({"section": "'config:HttpSection', read='config:fail'"}, "feature greeting failed: KeyError: 'lost'"),
         ({"parts": "compile='config:fail'"}, "has function as its planner, expected a Planner"),
-        ({"parts": "compile='config:BAD_PLAN'"}, "feature greeting fails: KeyError: 'lost'"),
-        ({"parts": "compile='config:BAD_ERRORS'"}, "feature greeting fails: KeyError: 'lost'"),
+        ({"parts": "compile='config:BAD_PLAN'"}, "feature greeting failed: KeyError: 'lost'"),
+        ({"parts": "compile='config:BAD_ERRORS'"}, "feature greeting failed: KeyError: 'lost'"),
     ],
 )
 def test_section_of_a_failing_feature_is_skipped(tmp_path, caplog, declared, reason):
@@ -180,8 +180,8 @@ def test_a_feature_whose_reports_fail_is_named_and_still_runs(tmp_path, caplog):
         compiled = compile_site(load(tmp_path, few_kinds()))
         [warning] = compiled.site.located(dead_ends(compiled))
         assert signal_list(compiled.site).heads == HEADS
-    assert "feature greeting fails: KeyError: 'lost'" in warning
-    assert "feature greeting fails: KeyError: 'lost'" in caplog.text
+    assert "feature greeting failed: KeyError: 'lost'" in warning
+    assert "feature greeting failed: KeyError: 'lost'" in caplog.text
     assert "greeting" in compiled.site.specs
 
 

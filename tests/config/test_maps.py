@@ -118,7 +118,7 @@ def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("wrong", "said"),
     [
-        ("- {name: x, example: computed}", "found neither expect nor command, expected one of them"),
+        ("- {name: x, example: computed}", "found neither expect nor command, expected exactly one of them"),
         (
             "- {name: x, example: guessed, expect: {limit: 1}}",
             "found 'guessed', expected document or computed",
@@ -133,7 +133,7 @@ def test_unparsable_map_is_reported_at_its_position(tmp_path: Path) -> None:
         ),
         (
             "- {name: x, example: computed, command: {tag: limit, value: 1}}",
-            "expected sent: the requests, or",
+            "expected either sent: the requests, or",
         ),
         ("{}", "expected a list of cases"),
     ],

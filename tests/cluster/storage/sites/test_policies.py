@@ -61,7 +61,7 @@ def test_unread_copy_is_paused_until_it_is_read() -> None:
             resting = held(south)[b"recipes/1"]
             assert resting != held(north)[b"recipes/1"]
             verdict = verdicts(await ask(north, "explain", b'"recipes/*"'))["adaptive"]
-            assert verdict["says"].startswith("rests")
+            assert verdict["says"].startswith("paused")
             assert verdict["rivals"]["no copy"] < verdict["rivals"]["a copy always"]
             reads = UseCounter(["recipes/*"], south.engine, member="1", run="a")
             reads.read(b"recipes/1", 1000)
@@ -113,7 +113,7 @@ def test_invalid_measurements_are_ignored_and_reported_once() -> None:
             for _ in range(3):
                 await plant["south"].ask("north", UseHere({"recipes/*": -(10**9)}, {}, {}))
                 before = await ask(north, "explain", b'"recipes/1"')
-            assert verdicts(before)["cost"]["says"] == "over line, now"
+            assert verdicts(before)["cost"]["says"] == "send now over line"
             # two are link speeds
             assert len([warning for warning in policies.troubles() if "the value is ignored" in warning]) == 3
 

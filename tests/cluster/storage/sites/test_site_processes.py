@@ -28,7 +28,7 @@ def test_sites_reconnect_after_their_agent_was_killed(tmp_path: Path) -> None:
             return re.search(r"south +line .*connected for", north.cluster("sites")) is not None
 
         until(is_reached, lambda: f"south: {north.cluster('sites')} {north.storages[1].log}")
-        assert "north: member 1 speaks for it" in north.cluster("sites")
+        assert "north: represented by member 1" in north.cluster("sites")
         north.cluster("put", "recipes/bread", "42")
         north.cluster("put", "own", "1")
         until(lambda: south.cluster("get", "recipes/bread").startswith("42"), "the recipe at the other site")
@@ -74,14 +74,14 @@ def test_operator_resolves_a_conflict(tmp_path: Path) -> None:
         south.storages[1].kill()
         north.cluster("put", "recipes/bread", "180 degrees")
         south.cluster("put", "recipes/bread", "190 degrees")
-        until(lambda: "south lacks 1 changed keys of recipes/*" in north.cluster("sites"), "the lag")
+        until(lambda: "south is missing 1 changed keys of recipes/*" in north.cluster("sites"), "the lag")
         south.storages[1].start()
         until(lambda: "190 degrees" in north.cluster("conflicts"), "the conflict")
         assert north.cluster("get", "recipes/bread").startswith("180 degrees")
         assert "expected one that changed it: north, south" in north.cluster(
             "resolve", "recipes/bread", "west"
         )
-        assert "what south has counts" in north.cluster("resolve", "recipes/bread", "south")
+        assert "the value of south now applies" in north.cluster("resolve", "recipes/bread", "south")
         until(lambda: north.cluster("get", "recipes/bread").startswith("190 degrees"), "the decision")
         assert "no conflicts" in north.cluster("conflicts")
         recorder.check()

@@ -80,8 +80,8 @@ def test_sites_are_added_and_renewed_without_replacing_a_key(tmp_path):
         ([], ["../east"], "expected the name of a site"),
         ([], ["sites"], "those of the CA"),
         ([], ["north", "east", "--renew"], "nothing to renew"),
-        (["sites.key"], ["east"], "sites.key: is missing"),
-        (["north.key"], ["north", "--renew"], "north.key: is missing"),
+        (["sites.key"], ["east"], "sites.key is missing"),
+        (["north.key"], ["north", "--renew"], "north.key is missing"),
         (["sites.pem", "sites.key"], ["east"], "restore the CA"),
     ],
 )

@@ -165,7 +165,7 @@ def test_operator_settles_a_promise_manually(do) -> None:
                 return
             (conflict,) = conflicts
             assert conflict["keys"] == ["released/1"]
-            assert "released/1: ann decided" in south.parts[0].troubles()[0]
+            assert "released/1: ann settled" in south.parts[0].troubles()[0]
             assert held(south) == {b"released/1": b"a"}
             await writer(south).change(Put(b"released/1", b"b"))
             await asyncio.sleep(10)

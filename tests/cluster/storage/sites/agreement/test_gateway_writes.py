@@ -27,7 +27,7 @@ def test_key_is_written_at_all_sites_or_rejected() -> None:
             assert "south does not respond" in (await member.put(b"released/1", b"b")).error
             await north.crash()
             rejected = await member.put(b"released/1", b"c")
-            assert "this site currently has no agent" in rejected.error
+            assert "no member is currently the agent for this site" in rejected.error
             await north.start()
             plant.heal()
             await asyncio.sleep(60)

@@ -122,7 +122,7 @@ def test_error_after_a_link_failure_says_whether_the_write_may_apply() -> None:
     async def story(plant, write) -> None:
         values = histories.record(plant["north"])
         plant.cut("north", "south")
-        with pytest.raises(GatewayError, match="nothing was written: north leads these keys, and does not"):
+        with pytest.raises(GatewayError, match="nothing was written: north leads these keys and does not"):
             await write(Put(KEY, b"refused"))
         plant.heal()
         plant.cut("north", "south", one_way=True)
