@@ -152,7 +152,10 @@ def test_schema_includes_the_section_despite_a_model_name_clash(tmp_path):
         ({"section": "'nowhere:Model'"}, "feature greeting failed to load: ModuleNotFoundError"),
         ({"section": "'config:MISSING'"}, "feature greeting failed to load: AttributeError"),
         ({"section": "'config:fail'"}, "as the model of 'greeting', expected a Model"),
-        ({"section": "'config:HttpSection', read='config:fail'"}, "feature greeting failed: KeyError: 'lost'"),
+        (
+            {"section": "'config:HttpSection', read='config:fail'"},
+            "feature greeting failed: KeyError: 'lost'",
+        ),
         ({"parts": "compile='config:fail'"}, "has function as its planner, expected a Planner"),
         ({"parts": "compile='config:BAD_PLAN'"}, "feature greeting failed: KeyError: 'lost'"),
         ({"parts": "compile='config:BAD_ERRORS'"}, "feature greeting failed: KeyError: 'lost'"),
