@@ -15,7 +15,10 @@ ADAPTER_REJECTS, ADAPTER_SILENT = b"\a", b""
 
 
 class Bus(Adapter):
-    """Subclasses have `periodic_frames()` and `receive(identifier, data)`."""
+    """Base class for nodes behind the adapter.
+
+    Subclasses define `periodic_frames()` and `receive(identifier, data)`.
+    """
 
     async def start(self, stack):
         self.writer = None
@@ -78,7 +81,7 @@ class Bus(Adapter):
 
 
 class RawCanNode(Bus):
-    """A database without cycle times, as most public ones are. The node confirms nothing."""
+    """A raw CAN node that confirms nothing. Its database has no cycle times, like most public ones."""
 
     stale_after_s = 5
     DATABASE = """VERSION ""

@@ -1,4 +1,4 @@
-"""A DNP3 outstation for the conformance suite. Its static values have no time, its events have one."""
+"""A DNP3 outstation for the conformance suite. Its events have timestamps, its static values do not."""
 
 import math
 from functools import partial

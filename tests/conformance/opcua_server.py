@@ -46,7 +46,7 @@ EXTREMES = {  # tag: keys, ordinary value, extreme value, exact value
 
 
 class Subscription:
-    """It belongs to the connection that created it, and ends with it."""
+    """A subscription, which belongs to the connection that created it and ends with that connection."""
 
     def __init__(self, number, keep_alive_s):
         self.number, self.keep_alive_s = number, keep_alive_s
@@ -113,11 +113,11 @@ class OpcUaServer(Adapter):
         return self.silence, self.cable.cut, self.withhold_values
 
     def silence_part(self):
-        """The subscription of the scan class `slow` stops."""
+        """Stop the subscription of the scan class `slow`."""
         self.is_flow_silent = True
 
     def remove_point(self):
-        """A deleted node's monitored item reports that once, and never again (Part 4, 5.13.1.6)."""
+        """Delete the node `FLOW`. Its monitored item reports that exactly once (Part 4, 5.13.1.6)."""
         self.is_flow_missing = True
         self.notify(FLOW, DataValue(None, StatusCode.BadNodeIdUnknown))
         for subscription in self.subscriptions:
@@ -205,10 +205,10 @@ class Session:
             return
         self.server.requests += 1
         service = getattr(self, type(request).__name__, None)
-        fault = ua.ServiceFault(
+        service_fault = ua.ServiceFault(
             response_header=ua.ResponseHeader(service_result=StatusCode.BadServiceUnsupported)
         )
-        if response := service(request) if service else fault:
+        if response := service(request) if service else service_fault:
             self.respond(request_id, request, response)
 
     def respond(self, request_id, request, response):

@@ -46,7 +46,7 @@ def laws_of(name):
     return applicable_laws(ROOT / folder / "quality.yaml", section)
 
 
-MARKS = {"j1939": [pytest.mark.long], "canopen": [pytest.mark.long]}  # layers on the driver of "can"
+MARKS = {"j1939": [pytest.mark.long], "canopen": [pytest.mark.long]}  # protocols on top of the "can" driver
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def test_law(name, law):
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", ["modbus", "opcua", "hwmon"])
 def test_laws_with_the_real_clock(name):
-    """The suite as authors of other drivers run it: with real threads, disk and time."""
+    """Run the suite as third-party driver authors do: with real threads, disk and time."""
 
     async def main():
         async with asyncio.TaskGroup() as group:

@@ -44,7 +44,7 @@ def connect_without_delay(connect, *args, **options):
 
 
 def disable_nagle(loop):
-    """Set the option as uvloop does: a delayed segment would arrive minutes late in virtual time."""
+    """Set TCP_NODELAY as uvloop does, because a delayed segment would arrive minutes late in virtual time."""
     accept = loop.connect_accepted_socket
 
     async def accept_without_delay(factory, connection, **options):

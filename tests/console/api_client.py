@@ -1,4 +1,4 @@
-"""The console's API as a program or script of a page uses it, logged in as somebody."""
+"""A logged-in client of the console's API that behaves like a program or a page script."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ import msgspec
 
 from tests.patience import patience
 
-PASSWORD: Final = "long enough 1"  # of everybody
+PASSWORD: Final = "long enough 1"  # shared by all test users
 
 
 class _Site(Protocol):
-    """A console."""
+    """Any object with a console's URL."""
 
     url: str
 
 
 class Said(NamedTuple):
-    """An answer."""
+    """An HTTP response."""
 
     code: int
     body: bytes
@@ -34,13 +34,13 @@ class Said(NamedTuple):
 
 
 class Address(NamedTuple):
-    """Of a console that is reached by another way than its own."""
+    """An alternative address of a console, such as that of a proxy."""
 
     url: str
 
 
 class ApiClient:
-    """One session."""
+    """An API client with its own login session."""
 
     def __init__(self, console: _Site, name: str) -> None:
         self._url = console.url
@@ -48,12 +48,12 @@ class ApiClient:
         self._opener = build_opener(HTTPCookieProcessor(self.cookies))
         form = urlencode({"name": name, "password": PASSWORD}).encode()
         page = self._send(Request(f"{self._url}/login", form)).body.decode()
-        found = re.search(r'data-csrf="(\w+)"', page)
-        assert found is not None, page
-        self._csrf = found[1]
+        match = re.search(r'data-csrf="(\w+)"', page)
+        assert match is not None, page
+        self._csrf = match[1]
 
     def __call__(self, method: str, path: str, content: object = None) -> Said:
-        """`path` begins behind `/api/v1/`. Bytes are sent as they are."""
+        """Send a request. `path` is relative to `/api/v1/`. Content of type bytes is sent unchanged."""
         body = content if isinstance(content, bytes | None) else msgspec.json.encode(content)
         headers = {"X-CSRF-Token": self._csrf, "Content-Type": "application/json"}
         return self._send(Request(f"{self._url}/api/v1/{path}", body, headers, method=method))
@@ -64,7 +64,7 @@ class ApiClient:
 
     def _send(self, request: Request) -> Said:
         try:
-            with self._opener.open(request, timeout=patience(30)) as answer:
-                return Said(answer.status, answer.read())
+            with self._opener.open(request, timeout=patience(30)) as response:
+                return Said(response.status, response.read())
         except HTTPError as error:
             return Said(error.code, error.read())

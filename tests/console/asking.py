@@ -1,4 +1,4 @@
-"""Requests to a console as programs send them."""
+"""Helpers that send HTTP requests to a console as an API client would."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.patience import patience
 
 
 class Said(msgspec.Struct, frozen=True):
-    """One answer."""
+    """An HTTP response."""
 
     code: int
     headers: dict[str, str]
@@ -27,7 +27,10 @@ class Said(msgspec.Struct, frozen=True):
 def ask(
     console: str, method: str, path: str, content: object = None, *, token: str = "", **headers: str
 ) -> Said:
-    """`path` behind the console's address. Content is sent as JSON, unless it is bytes."""
+    """Send a request to `path`, relative to the console's address.
+
+    Content is sent as JSON unless it is bytes.
+    """
     parts = urlsplit(console)
     connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=patience(10))
     data = content if isinstance(content, bytes | None) else json.dumps(content).encode()
@@ -44,7 +47,7 @@ def ask(
 
 
 def log_in(console: str, name: str, password: str) -> str:
-    """The secret of a new session."""
-    said = ask(console, "POST", "api/v1/session", {"name": name, "password": password})
-    assert said.code == 200, said
-    return str(said.json["secret"])
+    """Log in and return the secret of the new session."""
+    response = ask(console, "POST", "api/v1/session", {"name": name, "password": password})
+    assert response.code == 200, response
+    return str(response.json["secret"])

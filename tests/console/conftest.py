@@ -1,4 +1,4 @@
-"""One plant for all tests of the console; gateway, console and browser for those of a file."""
+"""Fixtures for console tests: one plant for all tests, and a gateway, console and browser per module."""
 
 from __future__ import annotations
 
@@ -22,39 +22,42 @@ from tests.system.waiting import ROOT, Background, until
 
 @pytest.fixture(scope="package")
 def plant() -> Iterator[Plant]:
-    """Its registers count and keep what is written."""
+    """A simulated plant with counting registers that also stores written values."""
     background = Background()
-    made = Plant(background)
-    made.start()
-    yield made
+    new_plant = Plant(background)
+    new_plant.start()
+    yield new_plant
     background.close()
 
 
 @pytest.fixture(scope="package")
 def whole_site(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    """For tests that leave it as they found it: its start is dear. Some of it is broken from the start."""
-    made = start_whole_site(tmp_path_factory.mktemp("whole"), plant)
-    yield made
-    made.kill()
-    made.gateway.kill()
-    assert "Traceback" not in made.log, made.log
-    no_tracebacks([made.gateway])
+    """A shared site, parts of which are broken on purpose.
+
+    It is slow to start, so tests must leave it unchanged.
+    """
+    site = start_whole_site(tmp_path_factory.mktemp("whole"), plant)
+    yield site
+    site.kill()
+    site.gateway.kill()
+    assert "Traceback" not in site.log, site.log
+    no_tracebacks([site.gateway])
 
 
 @pytest.fixture(scope="module")
 def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    """Beside a gateway that runs."""
-    made = start_site(tmp_path_factory.mktemp("site"), plant)
-    yield made
-    made.kill()
-    made.gateway.kill()
-    assert "Traceback" not in made.log, made.log
-    no_tracebacks([made.gateway])
+    """A console with a running gateway."""
+    site = start_site(tmp_path_factory.mktemp("site"), plant)
+    yield site
+    site.kill()
+    site.gateway.kill()
+    assert "Traceback" not in site.log, site.log
+    no_tracebacks([site.gateway])
 
 
-@pytest.fixture(scope="module")  # while it is there, its event loop runs in this thread
+@pytest.fixture(scope="module")  # its event loop runs in this thread for as long as it exists
 def chromium() -> Iterator[Any]:
-    """Debian's, without a window."""
+    """Debian's Chromium, headless."""
     program = require("chromium")
     require("playwright")
     from playwright.sync_api import sync_playwright
@@ -67,40 +70,48 @@ def chromium() -> Iterator[Any]:
 
 @pytest.fixture
 def open_page(chromium: Any, console: Console) -> Iterator[Callable[..., Any]]:
-    """Pages of one console, for somebody who is logged in. Any error of a page or request elsewhere fails."""
-    contexts, faults = [], []
+    """A function that opens a console page as a given user.
+
+    A page error or an external request fails the test.
+    """
+    contexts, errors = [], []
 
     def open_as(name: str = "", path: str = "", **options: Any) -> Any:
         context = chromium.new_context(base_url=console.url, **options)
         contexts.append(context)
         if name:
-            known = console.client(name).cookies
-            context.add_cookies([{"name": one.name, "value": one.value, "url": console.url} for one in known])
+            cookies = console.client(name).cookies
+            context.add_cookies(
+                [{"name": cookie.name, "value": cookie.value, "url": console.url} for cookie in cookies]
+            )
         page = context.new_page()
-        page.on("pageerror", lambda error: faults.append(str(error)))
-        page.on("request", lambda one: faults.append(one.url) if not _is_own(one.url, console.url) else None)
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        page.on(
+            "request",
+            lambda request: errors.append(request.url) if not _is_own(request.url, console.url) else None,
+        )
         page.goto(path or "./")
         return page
 
     yield open_as
     for context in contexts:
         context.close()
-    assert not faults, faults
+    assert not errors, errors
 
 
 @pytest.fixture
 def below(console: Console, tmp_path: Path) -> Iterator[str]:
-    """The address of the console at an nginx with the lines of the manual."""
+    """The console's URL behind an nginx that is configured as the manual describes."""
     program = require("nginx")
     manual = (ROOT / "docs/console.md").read_text()
-    found = re.search(r"```nginx\n(.*?)```", manual, re.DOTALL)
-    assert found is not None
-    location = found[1].replace("http://127.0.0.1:8081", console.url)
+    match = re.search(r"```nginx\n(.*?)```", manual, re.DOTALL)
+    assert match is not None
+    location = match[1].replace("http://127.0.0.1:8081", console.url)
     assert console.url in location
-    held = socket.socket()  # nobody else gets the port; not listening, it takes no connections
-    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-    held.bind(("127.0.0.1", 0))
-    port = held.getsockname()[1]
+    reservation = socket.socket()  # reserves the port, but accepts no connections because it does not listen
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+    reservation.bind(("127.0.0.1", 0))
+    port = reservation.getsockname()[1]
     folders = "".join(
         f"{kind}_temp_path {tmp_path}/{kind};"
         for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
@@ -117,7 +128,7 @@ def below(console: Console, tmp_path: Path) -> Iterator[str]:
     yield f"http://127.0.0.1:{port}/plant/gw1/"
     process.terminate()
     assert process.wait(patience(10)) == 0
-    held.close()
+    reservation.close()
 
 
 def _is_own(url: str, console: str) -> bool:

@@ -1,4 +1,4 @@
-"""A console without sockets: requests go to its application, and a test says what the gateway does."""
+"""A console without sockets: requests go directly to its application, and the test scripts the gateway."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ PEOPLE: Final = {"of-vera": ("vera", "viewer"), "of-anna": ("anna", "administrat
 
 
 class Gateway(asyncio.Transport):
-    """The other end of the console's connection."""
+    """A fake gateway at the other end of the console's connection."""
 
     def __init__(
         self,
@@ -45,7 +45,11 @@ class Gateway(asyncio.Transport):
         headers: tuple[tuple[str, str], ...] = (),
         tags: tuple[TagInfo, ...] = (TagInfo(name="0"),),
     ) -> None:
-        """`answer(ask)`: code and content. `headers` of each answer. `tags`: of the device `oven`."""
+        """Create the fake gateway.
+
+        `answer(ask)` returns the status code and content of a response. `headers` are added to each response.
+        `tags` are the tags of the device `oven`.
+        """
         super().__init__()
         self.asks: Final[list[Ask]] = []
         self.is_followed = False
@@ -56,7 +60,7 @@ class Gateway(asyncio.Transport):
         self._link: Any = None
 
     def meet(self, app: ConsoleApp, **settings: Any) -> None:
-        """Connect them. `settings`: what the configuration says of the console."""
+        """Connect to the console `app` and apply the console configuration `settings`."""
         self._link = app.gateway
         self._link.connection_made(self)
         self.say(Welcome(VERSION, "gw1"))
@@ -66,7 +70,7 @@ class Gateway(asyncio.Transport):
         self._link.data_received(frame_of(message))
 
     def _begin(self) -> None:
-        whole = Catalogue(
+        catalogue = Catalogue(
             number=7,
             gateway="gw1",
             site="",
@@ -74,11 +78,11 @@ class Gateway(asyncio.Transport):
             time_zone="UTC",
             groups=(GroupInfo(device="oven", tags=self._tags),),
         )
-        self.say(Tags(whole.number, msgspec.json.encode(whole)))
+        self.say(Tags(catalogue.number, msgspec.json.encode(catalogue)))
         self.change(*[1] * len(self._tags))
 
     def change(self, *values: Any, now_ms: int = 1_700_000_000_000) -> None:
-        """New values of the tags."""
+        """Send new tag values to the console."""
         group = ChangedGroup(number=0, read_ms=now_ms, columns=None, values=list(values), quality=0)
         self.say(Changes(7, now_ms, is_synchronised=True, groups=[group]))
 
@@ -95,19 +99,19 @@ class Gateway(asyncio.Transport):
                 reply = Reply(message.number, code, msgspec.json.encode(body), kind, self._headers)
                 asyncio.get_running_loop().call_soon(self.say, reply)
 
-    def _said(self, ask: Ask) -> Answer:
-        if ask.path == "/entry":
+    def _said(self, request: Ask) -> Answer:
+        if request.path == "/entry":
             return 200, {"has_administrator": True, "has_users": True}
-        if (ask.method, ask.path) != ("GET", "/session"):
-            return self._answer(ask)
-        if ask.credential not in PEOPLE:
-            return 401, {"title": "Nobody is logged in"}
-        name, role = PEOPLE[ask.credential]
+        if (request.method, request.path) != ("GET", "/session"):
+            return self._answer(request)
+        if request.credential not in PEOPLE:
+            return 401, {"title": "Authentication required"}
+        name, role = PEOPLE[request.credential]
         return 200, {"name": name, "role": role, "kind": "session", "reads_documents": False}
 
 
 def console(folder: Path) -> ConsoleApp:
-    """One whose gateway does not answer."""
+    """Return a console that is not connected to a gateway."""
     return ConsoleApp(folder / "no-gateway", tls=ServerTls(folder))
 
 
@@ -139,7 +143,7 @@ def _scope(kind: str, path: str, headers: Headers, client: str) -> dict[str, Any
 async def ask(
     app: ConsoleApp, method: str, path: str, body: bytes = b"", *, client: str = "10.0.0.9", **headers: Any
 ) -> Said:
-    """`path` from the root on."""
+    """Send a request to the application. `path` starts with a slash."""
     messages: list[Any] = []
     left = [{"type": "http.request", "body": body, "more_body": False}]
 
@@ -159,7 +163,7 @@ async def ask(
 
 
 class Tab:
-    """A browser's end of a WebSocket. It can be slow: then it takes nothing."""
+    """The browser's end of a WebSocket. It stops reading while `is_slow` is set."""
 
     def __init__(self, app: ConsoleApp, path: str = "/live", **headers: Any) -> None:
         self.heard: Final[list[Any]] = []
@@ -176,8 +180,8 @@ class Tab:
         return not self._takes.is_set()
 
     @is_slow.setter
-    def is_slow(self, is_so: bool) -> None:
-        if is_so:
+    def is_slow(self, is_slow: bool) -> None:
+        if is_slow:
             self._takes.clear()
         else:
             self._takes.set()
@@ -200,11 +204,11 @@ class Tab:
 
 
 async def settle(turns: int = 20) -> None:
-    """Until everybody has said what there is to say."""
+    """Run the event loop for `turns` iterations, so that pending messages are delivered."""
     for _ in range(turns):
         await asyncio.sleep(0)
 
 
 def values_of(messages: Iterable[Any]) -> list[Any]:
-    """Of the first tag, one message after the other."""
+    """Return the value of the first tag from each message that has values."""
     return [message["v"][1] for message in messages if message.get("v")]

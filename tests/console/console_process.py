@@ -1,4 +1,4 @@
-"""A gateway with a plant, its console as a process of its own, people who log in, and a browser."""
+"""A test site: a gateway with a plant, a console process, users and browser options."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.system.waiting import ROOT, STOP_S, until
 
 CHROMIUM_ARGUMENTS: Final = (
     *("--no-sandbox", "--disable-gpu", "--no-first-run"),
-    "--disable-background-networking",  # else it asks others about each password
+    "--disable-background-networking",  # otherwise Chromium checks each password with an online service
 )
 PEOPLE: Final = {
     "vera": Role.VIEWER,
@@ -31,7 +31,7 @@ PEOPLE: Final = {
 
 
 def config(plant: Plant) -> dict[str, Any]:
-    """One device with counting tags, a set-point with limits and an alarm."""
+    """Return a configuration for one device with counting tags, a set-point with limits and an alarm."""
     tags = counting_tags("normal")
     tags["r2"]["write"] = {"role": "engineer"}
     tags["r3"]["write"] = {"role": "viewer"}
@@ -54,7 +54,7 @@ def config(plant: Plant) -> dict[str, Any]:
 
 
 class Console:
-    """`gateway console` beside a running gateway."""
+    """A `gateway console` process for a running gateway."""
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway: Final = gateway
@@ -64,7 +64,7 @@ class Console:
         self._clients: Final[dict[str, ApiClient]] = {}
 
     def start(self, *options: str) -> None:
-        """Return once it listens and knows the gateway's tags."""
+        """Start the console and wait until it is listening and connected to the gateway."""
         command = [
             sys.executable,
             "-P",
@@ -83,15 +83,15 @@ class Console:
                 env={**os.environ, "PYTHONPATH": self.gateway.python_path},
                 start_new_session=True,
             )
-        found = until(
+        match = until(
             lambda: re.search(r"console listens.*?address=(\S+)", self.log),
             f"a console that listens: {self.log}",
         )
-        self.url = found[1]
+        self.url = match[1]
         until(lambda: "connected to the gateway" in self.log, "a console that has its gateway")
 
     def stop(self) -> float:
-        """SIGTERM; its exit code must be 0."""
+        """Send SIGTERM and return the exit code, which should be 0."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
         code = self.process.wait(patience(STOP_S + 10))
@@ -99,22 +99,25 @@ class Console:
         return code
 
     def kill(self) -> None:
-        """SIGKILL; nothing where it is down."""
+        """Send SIGKILL if the console is running."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
             self.process = None
 
     def client(self, name: str) -> ApiClient:
-        """Somebody who is logged in. Passwords are slow: again only where the last session has ended."""
-        known = self._clients.get(name)
-        if known is None or known("GET", "session").code != 200:
-            known = self._clients[name] = ApiClient(self, name)
-        return known
+        """Return a client logged in as `name`.
+
+        Password hashing is slow, so a session is reused while it is valid.
+        """
+        client = self._clients.get(name)
+        if client is None or client("GET", "session").code != 200:
+            client = self._clients[name] = ApiClient(self, name)
+        return client
 
     @property
     def log(self) -> str:
-        """What it wrote."""
+        """The console's log output."""
         return self._log.read_text(errors="replace")
 
 
@@ -125,15 +128,18 @@ def start_site(
     *,
     python_path: str = str(ROOT),
 ) -> Console:
-    """Gateway, people and console. `change(config)` before the start."""
-    made = config(plant)
-    change(made)
-    gateway = Gateway(folder, made, env={"PYTHONPATH": python_path})
+    """Create the users and start the gateway and console.
+
+    `change(config)` can edit the configuration first.
+    """
+    site_config = config(plant)
+    change(site_config)
+    gateway = Gateway(folder, site_config, env={"PYTHONPATH": python_path})
     users = UserStore(gateway.state)
     for name, role in PEOPLE.items():
         users.add(name, role, PASSWORD)
     gateway.start()
     console = Console(gateway)
-    console.url = f"http://{listen}" if (listen := made.get("console", {}).get("listen", "")) else ""
+    console.url = f"http://{listen}" if (listen := site_config.get("console", {}).get("listen", "")) else ""
     console.start()
     return console

@@ -1,4 +1,4 @@
-"""A site through which documents pass."""
+"""A test site that routes documents."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from tests.system.plant import Plant
 def start_with_documents(
     folder: Path, plant: Plant, change: Callable[[dict[str, Any]], None] = lambda _: None
 ) -> Console:
-    """Sources `ward`, `fhir` and `scans`. `archive` takes all; `away`, for the ward, is no folder."""
+    """Start a site with the document sources `ward`, `fhir` and `scans`.
+
+    `archive` receives all documents. `away` is a destination for `ward` whose folder does not exist.
+    """
     for name in ("ward", "fhir", "scans", "archive"):
         (folder / name).mkdir()
 

@@ -22,7 +22,7 @@ WITHIN_MS = patience(20) * 1000
 
 
 class Client:
-    """A program with somebody's session."""
+    """An API client that uses a user's session."""
 
     def __init__(self, console: Console, name: str) -> None:
         self.url = console.url
@@ -42,6 +42,6 @@ class Client:
 
     def finished(self, job: str) -> Any:
         return until(
-            lambda: found if (found := self.ask("GET", f"jobs/{job}"))["state"] != "running" else None,
+            lambda: status if (status := self.ask("GET", f"jobs/{job}"))["state"] != "running" else None,
             "the job",
         )

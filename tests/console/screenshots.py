@@ -1,6 +1,6 @@
-"""`script/screenshots`: pictures of the console for the manual, taken of `gateway demo plant`.
+"""`script/screenshots`: take screenshots of the console of `gateway demo plant` for the manual.
 
-`script/screenshots FOLDER` also puts a picture of every page there, to look at them after a change.
+`script/screenshots FOLDER` also saves a screenshot of every page there, for review after a change.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from tests.system.waiting import ROOT, until
 
 FOLDER: Final = ROOT / "docs/pictures"
 BYTES_MAX: Final = 60_000
-DATA_S: Final = 190  # of values, so that trends are full
+DATA_S: Final = 190  # time to collect values, so that the trends are full
 WAIT_MS: Final = 120_000
 WIDE: Final = {"width": 1200, "height": 720}
 PHONE: Final = {"width": 390, "height": 720}
-PICTURES: Final[tuple[tuple[str, str, dict[str, int], str], ...]] = (  # name, page, size, what is clicked
+PICTURES: Final[tuple[tuple[str, str, dict[str, int], str], ...]] = (  # name, page, size, selector to click
     ("overview", "", WIDE, ""),
     ("trend", "trends?tag=campus/power&tag=campus/power_mean&tag=water-tank/level&span=180000", WIDE, ""),
     ("write", "tags/boiler-1/setpoint", PHONE, "[data-opens=write]"),
     ("configuration", "configuration", WIDE, ""),
-    ("fleet", "system/fleet#gateways", WIDE | {"height": 548}, ""),  # of simulated gateways
+    ("fleet", "system/fleet#gateways", WIDE | {"height": 548}, ""),  # shows simulated gateways
 )
 EXAMPLES: Final = {"{link}": "generator", "{device}": "boiler-1", "{tag}": "flow_temp"}
 AS_WEBP: Final = """async (png) => {
@@ -47,7 +47,7 @@ AS_WEBP: Final = """async (png) => {
 
 
 def main(all_pages: Path | None) -> int:
-    """0 where all pictures are written and small enough."""
+    """Take the screenshots. Return 0 if all were written and are small enough."""
     from playwright.sync_api import sync_playwright
 
     with tempfile.TemporaryDirectory() as name:
@@ -58,7 +58,7 @@ def main(all_pages: Path | None) -> int:
                 cwd=ROOT, env={**os.environ, "TMPDIR": name}, stdout=out, stderr=out,
             )  # fmt: skip
         try:
-            found = until(
+            match = until(
                 lambda: re.search(r"browser: (\S+)/display", log.read_text()), "its console", within_s=60
             )
             [socket] = Path(name).glob("*/state/console")
@@ -69,9 +69,9 @@ def main(all_pages: Path | None) -> int:
             with sync_playwright() as playwright, served_at(socket.parent, troubled_fleet()), agent:
                 program = PEERS["chromium"].find()
                 browser = playwright.chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)
-                sizes = [take(browser, found[1], *picture) for picture in PICTURES]
+                sizes = [take(browser, match[1], *picture) for picture in PICTURES]
                 if all_pages is not None:
-                    take_all(browser, found[1], all_pages)
+                    take_all(browser, match[1], all_pages)
                 browser.close()
         finally:
             demo.terminate()
@@ -80,7 +80,7 @@ def main(all_pages: Path | None) -> int:
 
 
 def log_in(browser: Any, url: str, size: dict[str, int]) -> Any:
-    """A page of this size."""
+    """Return a logged-in page with the given viewport size."""
     page = browser.new_context(base_url=url, viewport=size).new_page()
     page.set_default_timeout(WAIT_MS)
     page.goto("login")
@@ -92,31 +92,32 @@ def log_in(browser: Any, url: str, size: dict[str, int]) -> Any:
 
 
 def show(page: Any, path: str) -> None:
-    """Go there, and wait for its values."""
+    """Open `path` and wait for its values."""
     page.goto(path or "./")
     page.wait_for_timeout(3000)
     page.wait_for_selector("[aria-busy]", state="detached")
 
 
 def take_all(browser: Any, url: str, folder: Path) -> None:
-    """Every page in its whole length, as PNG."""
+    """Save a full-length PNG screenshot of every page in `folder`."""
     page = log_in(browser, url, WIDE)
-    for one in all_parts().pages:
-        path = re.sub(r"{\w+}", lambda found: EXAMPLES.get(found[0], found[0]), one.path[1:])
+    for console_page in all_parts().pages:
+        path = re.sub(r"{\w+}", lambda found: EXAMPLES.get(found[0], found[0]), console_page.path[1:])
         if "{" not in path:
             show(page, path)
             page.screenshot(path=folder / f"{path.replace('/', '-') or 'overview'}.png", full_page=True)
 
 
 def take(browser: Any, url: str, name: str, path: str, size: dict[str, int], click: str) -> int:
-    """One picture; its size in bytes."""
+    """Save one screenshot and return its size in bytes."""
     page = log_in(browser, url, size)
     show(page, path)
     if click:
         page.click(click)
         page.fill("dialog[open] [name=value]", "82")
     png = base64.b64encode(page.screenshot()).decode()
-    blank = browser.new_page()  # without the console's policy, which lets nobody read pictures
+    # free of the console's content security policy, which forbids fetching the image
+    blank = browser.new_page()
     data = base64.b64decode(blank.evaluate(AS_WEBP, png).partition(",")[2])
     FOLDER.mkdir(exist_ok=True)
     (FOLDER / f"{name}.webp").write_bytes(data)

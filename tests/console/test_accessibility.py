@@ -1,4 +1,4 @@
-"""Every page works with a keyboard, a screen reader and weak eyes: axe-core finds nothing to mend."""
+"""Every page is usable with a keyboard, a screen reader and low vision: axe-core reports no violations."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def console(whole_site: Console) -> Console:
 
 @pytest.fixture
 def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
-    """Removes the only one; afterwards she is there again."""
+    """A function that removes the only administrator, who is restored after the test."""
     users = UserStore(console.gateway.state)
     before = users.path.read_bytes()
     yield lambda: users.remove("anna")
@@ -36,7 +36,7 @@ def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
 @pytest.mark.parametrize(
     ("scheme", "rules"), [pytest.param("light", None, marks=pytest.mark.long), ("dark", ["color-contrast"])]
 )
-def test_no_page_keeps_anybody_out(
+def test_no_page_has_accessibility_violations(
     open_page: Callable[..., Any],
     console: Console,
     no_administrator: Callable[[], None],
@@ -49,27 +49,31 @@ def test_no_page_keeps_anybody_out(
     with_names = (*WITH_NAMES, f"documents/{document['id']}")
     page = open_page("anna", "you", color_scheme=scheme, bypass_csp=True)
     page.context.add_init_script(path=SCRIPT)
-    faults = []
+    violations = []
 
-    def look(path: str) -> None:
+    def check_page(path: str) -> None:
         page.goto(f"{console.url}/{path}")
         if page.locator("#clock").count():
             page.wait_for_selector("#clock:has-text(':')")
-        faults.extend(page.evaluate(FIND, rules))
+        violations.extend(page.evaluate(FIND, rules))
 
-    paths = [one.path.removeprefix("/") for one in all_parts().pages if "{" not in one.path]
+    paths = [
+        console_page.path.removeprefix("/")
+        for console_page in all_parts().pages
+        if "{" not in console_page.path
+    ]
     for path in (*paths, *with_names) if rules is None else ("", "alarms", "documents", *with_names):
-        look(path)
+        check_page(path)
     page.context.clear_cookies()
     for path in BEFORE_LOGIN:
-        look(path)
+        check_page(path)
     page.goto(f"{console.url}/login")
     page.fill("[name=name]", "vera")
     page.fill("[name=password]", "wrong")
     page.click("button.main")
     page.wait_for_selector("[role=alert]")
-    faults += page.evaluate(FIND, rules)
+    violations += page.evaluate(FIND, rules)
     no_administrator()
-    look("login")
+    check_page("login")
     assert page.locator("[name=code]").count() == 1
-    assert not faults, "\n".join(faults)
+    assert not violations, "\n".join(violations)

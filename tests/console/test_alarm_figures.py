@@ -1,4 +1,4 @@
-"""What the pages of alarms say of many of them: which stand for long, and how fast they come."""
+"""Statistics on the alarm pages: stale alarms and the alarm rate."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.features.alarms.payloads import AlarmList, AlarmView
 from tests.console.console_in_memory import Answer, Gateway, ask, console
 from tests.virtual_time import run
 
-NOW = datetime.fromtimestamp(1_700_000_000, UTC)  # of the gateway in memory
+NOW = datetime.fromtimestamp(1_700_000_000, UTC)  # the time of the in-memory gateway
 VERA = {"cookie": "gateway-session=of-vera"}
 
 
@@ -34,10 +34,10 @@ def came(*, minutes: float) -> AlarmChangeView:
     )  # fmt: skip
 
 
-def answers(asked: Ask) -> Answer:
-    if asked.path == "/alarms":
+def answers(request: Ask) -> Answer:
+    if request.path == "/alarms":
         return 200, AlarmList(alarms=(alarm("pump/old:high", hours=25), alarm("pump/new:high", hours=23)))
-    if asked.path == "/alarms/history":
+    if request.path == "/alarms/history":
         changes = tuple(came(minutes=minutes) for minutes in (1, 9, 11, 12, 13))
         return 200, AlarmHistoryView(
             hours=24, count=5, most_in_ten_minutes=4, last_ten_minutes=2, frequent=(), changes=changes
@@ -48,13 +48,13 @@ def answers(asked: Ask) -> Answer:
 async def page(folder: Path, path: str) -> str:
     app, gateway = console(folder), Gateway(answers)
     gateway.meet(app)
-    said = await ask(app, "GET", path, **VERA)
-    assert said.code == 200, said.body
+    response = await ask(app, "GET", path, **VERA)
+    assert response.code == 200, response.body
     await asyncio.sleep(0)
-    return re.sub(r"\s+", " ", re.sub(r"<[^>]+>", " ", said.body.decode()))
+    return re.sub(r"\s+", " ", re.sub(r"<[^>]+>", " ", response.body.decode()))
 
 
-def test_alarms_that_stand_for_over_a_day_are_marked(tmp_path: Path) -> None:
+def test_alarms_active_for_over_a_day_are_marked_stale(tmp_path: Path) -> None:
     text = run(page(tmp_path, "/alarms"))
     old, new = text.split("pump/old:high", 1)[1].split("pump/new:high", 1)[0], text.rpartition("pump/new")[2]
     assert "stale (over 24 h)" in text.split("pump/old:high")[0] + old
@@ -62,7 +62,7 @@ def test_alarms_that_stand_for_over_a_day_are_marked(tmp_path: Path) -> None:
     assert text.count("first out") == 1
 
 
-def test_the_history_says_how_many_come_in_ten_minutes_and_how_many_stand(tmp_path: Path) -> None:
+def test_history_shows_ten_minute_rate_and_stale_count(tmp_path: Path) -> None:
     text = run(page(tmp_path, "/alarms/history"))
     assert "Last 10 minutes 2 " in text
     assert "Peak per 10 minutes 4 " in text

@@ -1,4 +1,4 @@
-"""Alarms in a real browser: they come by themselves, are acknowledged, shelved, and end."""
+"""Alarms in a real browser: they appear automatically, are acknowledged and shelved, and clear."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-def test_an_alarm_comes_is_acknowledged_with_a_note_shelved_and_ends(
+def test_alarm_is_raised_acknowledged_shelved_and_cleared(
     open_page: Callable[..., Any], plant: Plant, console: Console
 ) -> None:
     limit_ms = patience(15) * 1000
@@ -58,7 +58,8 @@ def test_an_alarm_comes_is_acknowledged_with_a_note_shelved_and_ends(
     row.get_by_role("button", name="More").click()
     page.select_option("[name=do]", "shelve")
     page.click("#act button.main")
-    assert page.evaluate("document.querySelector('#act [name=why]').validity.valueMissing")  # why?
+    # a reason is required
+    assert page.evaluate("document.querySelector('#act [name=why]').validity.valueMissing")
     page.select_option("[name=for]", "2h")
     page.fill("[name=why]", "Valve V3 is <b>open</b>")
     page.click("#act button.main")
@@ -74,10 +75,10 @@ def test_an_alarm_comes_is_acknowledged_with_a_note_shelved_and_ends(
         page.goto("alarms/history")
         return page.locator("tr", has_text="oven/sp:high").count()
 
-    until(lambda: rows() == 3, "most frequent, active, over")  # once it is on disk
+    until(lambda: rows() == 3, "most frequent, active, over")  # the rows appear once the history is on disk
 
 
-def test_a_viewer_sees_alarms_and_can_do_nothing(open_page: Callable[..., Any], plant: Plant) -> None:
+def test_viewer_sees_alarms_but_has_no_actions(open_page: Callable[..., Any], plant: Plant) -> None:
     plant.setpoints[1, 100] = 180
     try:
         page = open_page("vera", "alarms")

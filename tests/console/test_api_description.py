@@ -1,4 +1,4 @@
-"""The API does what its own description says, asked by a program that was not written here."""
+"""The API conforms to its OpenAPI description, as checked by the third-party tool Schemathesis."""
 
 from __future__ import annotations
 
@@ -20,32 +20,31 @@ from tests.system.plant import Plant
 
 pytestmark = pytest.mark.interop
 
-# It would delete its own token, and restart the gateway. Other tests cover both.
+# Schemathesis would delete its own token and restart the gateway. Other tests cover both operations.
 ENDS_THE_RUN = ("deleteTokensName", "postRestart")
 CHECKS = "not_a_server_error,response_schema_conformance,content_type_conformance,status_code_conformance"
 
 
 @pytest.fixture(scope="module")
 def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    """With documents, so that all pages and routes are there."""
-    made = start_with_documents(tmp_path_factory.mktemp("site"), plant)
-    yield made
-    made.kill()
-    made.gateway.kill()
+    """A console with documents configured, so that all pages and routes exist."""
+    site = start_with_documents(tmp_path_factory.mktemp("site"), plant)
+    yield site
+    site.kill()
+    site.gateway.kill()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("phase", ["coverage", "fuzzing"])
-def test_each_route_answers_as_described_whatever_is_sent(
-    console: Console, tmp_path: Path, phase: str
-) -> None:
-    """Coverage sends some 2,300 requests at the limits of what is described, fuzzing any others."""
+def test_responses_match_description_for_any_request(console: Console, tmp_path: Path, phase: str) -> None:
+    """The coverage phase sends about 2,300 boundary requests, and the fuzzing phase sends random ones."""
     require("schemathesis")
     client = Client(console, "anna")
     paths = client.ask("GET", "openapi.json")["paths"]
     described = {f"{method.upper()} {path}" for path, operations in paths.items() for method in operations}
     assert described == {line.replace(" ", " /api/v1").replace("*}", "}") for line in RIGHTS}
-    # A program has no session that it could end, and does not know the gateway's name, which a restore wants.
+    # With a token, Schemathesis has no session to end. It cannot restore either: that needs the gateway's
+    # name.
     token = client.ask("POST", "tokens", {"name": phase, "role": "administrator"})["token"]
     done = subprocess.run(
         [
@@ -53,7 +52,7 @@ def test_each_route_answers_as_described_whatever_is_sent(
             "--url", console.url, "--header", f"Authorization: Bearer {token}", "--checks", CHECKS,
             "--phases", phase, "--max-examples", "10", "--seed", "1", "--no-color",
             "--request-timeout", str(patience(10)), "--continue-on-failure",
-            *[word for name in ENDS_THE_RUN for word in ("--exclude-operation-id", name)],
+            *[argument for name in ENDS_THE_RUN for argument in ("--exclude-operation-id", name)],
         ],
         cwd=tmp_path, capture_output=True, text=True, timeout=patience(120), check=False,
     )  # fmt: skip

@@ -1,4 +1,4 @@
-"""The page of applications: added in the browser, in with the secret that it shows, and out again."""
+"""The applications page: add an application, authenticate with the displayed secret, and revoke it."""
 
 from __future__ import annotations
 
@@ -40,15 +40,15 @@ def console(storage: Storage) -> Iterator[Console]:
     users = UserStore(storage.gateway.state)
     for name in ("vera", "anna"):
         users.add(name, PEOPLE[name], PASSWORD)
-    made = Console(storage.gateway)
-    made.start()
-    yield made
-    made.kill()
-    assert "Traceback" not in made.log, made.log
+    started_console = Console(storage.gateway)
+    started_console.start()
+    yield started_console
+    started_console.kill()
+    assert "Traceback" not in started_console.log, started_console.log
 
 
 @pytest.mark.long
-def test_from_the_first_secret_to_the_end(
+def test_application_is_added_edited_and_revoked(
     open_page: Callable[..., Any], storage: Storage, console: Console
 ) -> None:
     require("axe-core")
@@ -67,12 +67,12 @@ def test_from_the_first_secret_to_the_end(
     add.locator("[name=stored_bytes_max]").fill("1.5")
     add.locator("button.main").first.click()
     page.wait_for_selector("dialog[open] .result:not([hidden])")
-    shown = re.fullmatch(r"id: mes\nsecret: (gws_\S+)", add.locator("textarea[readonly]").input_value())
-    assert shown is not None
+    match = re.fullmatch(r"id: mes\nsecret: (gws_\S+)", add.locator("textarea[readonly]").input_value())
+    assert match is not None
     with grpc.insecure_channel(storage.address) as channel:
         stub = ApplicationServiceStub(channel)
-        asked = GetTokenRequest(id="mes", secret=shown[1])
-        assert stub.GetToken(asked, timeout=patience(10)).token
+        request = GetTokenRequest(id="mes", secret=match[1])
+        assert stub.GetToken(request, timeout=patience(10)).token
         page.click("dialog[open] >> text=Done")
         row = page.locator("tr", has_text="mes")
         row.wait_for()
@@ -93,12 +93,12 @@ def test_from_the_first_secret_to_the_end(
         page.click("dialog[open] button.main")
         page.wait_for_selector("tr >> text=revoked")
         with pytest.raises(grpc.RpcError):
-            stub.GetToken(asked, timeout=patience(10))
+            stub.GetToken(request, timeout=patience(10))
     lines = [line for line in storage.gateway.audit("access") if "application" in line["did"]]
-    deeds = [line["did"] for line in lines if "why_not" not in line]
-    assert deeds == ["add-application", "add-application", "change-application", "revoke-application"]
+    actions = [line["did"] for line in lines if "why_not" not in line]
+    assert actions == ["add-application", "add-application", "change-application", "revoke-application"]
 
 
 @pytest.mark.long
-def test_others_do_not_see_it(open_page: Callable[..., Any]) -> None:
-    assert "is for the role administrator" in open_page("vera", "system/applications").inner_text("main")
+def test_page_requires_administrator_role(open_page: Callable[..., Any]) -> None:
+    assert "requires the role administrator" in open_page("vera", "system/applications").inner_text("main")

@@ -1,4 +1,4 @@
-"""The console below a path of somebody else's server, set up as docs/console.md says."""
+"""The console under a path prefix of a reverse proxy, configured as in docs/console.md."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ pytestmark = [pytest.mark.interop, pytest.mark.long]
 TABS = 9
 
 
-def test_nine_tabs_live_below_a_path_of_nginx(below: str, chromium: Any) -> None:
+def test_nine_tabs_update_live_under_nginx_path_prefix(below: str, chromium: Any) -> None:
     context = chromium.new_context(base_url=below)
     elsewhere: list[str] = []
     context.on(
-        "request", lambda one: None if below in one.url.replace("ws:", "http:") else elsewhere.append(one.url)
+        "request",
+        lambda request: (
+            None if below in request.url.replace("ws:", "http:") else elsewhere.append(request.url)
+        ),
     )
     first = context.new_page()
     first.goto("login")

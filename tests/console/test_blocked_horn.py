@@ -25,13 +25,15 @@ BLOCK_SOUND = """
 
 @pytest.fixture(scope="module")
 def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    made = start_site(tmp_path_factory.mktemp("blocked"), plant, lambda _config: None)
-    yield made
-    made.kill()
-    made.gateway.kill()
+    site = start_site(tmp_path_factory.mktemp("blocked"), plant, lambda _config: None)
+    yield site
+    site.kill()
+    site.gateway.kill()
 
 
-def test_the_lock_dialog_and_the_login_page_show_it(open_page: Callable[..., Any], console: Console) -> None:
+def test_lock_dialog_and_login_page_show_blocked_horn_notice(
+    open_page: Callable[..., Any], console: Console
+) -> None:
     page = open_page("vera")
     page.set_default_timeout(WITHIN_MS)
     page.add_init_script(BLOCK_SOUND)
@@ -40,7 +42,8 @@ def test_the_lock_dialog_and_the_login_page_show_it(open_page: Callable[..., Any
     console.client("vera")("DELETE", "session")
     page.wait_for_selector(f"dialog.locked >> {NOTICE}")
 
-    page.route("**/alarms/horn", lambda route: route.fulfill(json={"sounding": False}))  # as when locked
+    # the response for a locked session
+    page.route("**/alarms/horn", lambda route: route.fulfill(json={"sounding": False}))
     page.goto("login")
     page.wait_for_selector(NOTICE)
     page.click("h1")

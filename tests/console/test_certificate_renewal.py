@@ -1,4 +1,4 @@
-"""The console renews its own certificate, and the gateway hears until when it holds."""
+"""The console renews its generated certificate and reports the expiry time to the gateway."""
 
 from __future__ import annotations
 
@@ -18,18 +18,19 @@ from tests.virtual_time import run
 DAY_MS = 86_400_000
 
 
-def test_a_certificate_that_ends_soon_is_replaced_while_the_console_runs(
+def test_expiring_certificate_is_renewed_while_console_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
         server = ConsoleServer(tmp_path / "no-gateway", files=tmp_path)
-        told: list[ConsoleState] = []
-        monkeypatch.setattr(server._app.gateway, "tell", told.append)
+        reported: list[ConsoleState] = []
+        monkeypatch.setattr(server._app.gateway, "tell", reported.append)
 
-        async def ask(_what: str, _data: bytes = b"") -> Any:  # without a process, which has no virtual time
+        # avoids a subprocess, which would not follow virtual time
+        async def run_in_process(_operation: str, _data: bytes = b"") -> Any:
             return certificates.prepare(tmp_path, ["gw1.plant.example"])
 
-        monkeypatch.setattr(server._tls, "_ask", ask)
+        monkeypatch.setattr(server._tls, "_ask", run_in_process)
         server._settings = Settings(listen="0.0.0.0:8443", has_tls=True)
         server._url = "https://gw1:8443"
         with monkeypatch.context() as young:
@@ -41,28 +42,28 @@ def test_a_certificate_that_ends_soon_is_replaced_while_the_console_runs(
         after = server._tls.info
         assert after is not None
         assert after.ends_ms > before.ends_ms + 300 * DAY_MS
-        assert server._tls.authority() == authority  # browsers that trust it go on
+        assert server._tls.authority() == authority  # browsers that trust the authority keep working
         assert shown(server._tls.context, authority or b"") == after.ends_ms
-        assert [one.certificate_ends_ms for one in told] == [before.ends_ms, after.ends_ms]
+        assert [state.certificate_ends_ms for state in reported] == [before.ends_ms, after.ends_ms]
         await asyncio.sleep(5 * LOOK_EVERY_S)
-        assert server._tls.info == after  # not each day
+        assert server._tls.info == after  # not renewed again every day
         renewing.cancel()
 
     run(main())
 
 
 def shown(server: ssl.SSLContext, authority: bytes) -> int:
-    """Until when the certificate holds that a browser gets now, which trusts the authority."""
+    """Return the expiry time in ms of the certificate served to a browser that trusts `authority`."""
     context = ssl.create_default_context(cadata=authority.decode())
     to_server, to_browser = ssl.MemoryBIO(), ssl.MemoryBIO()
     browser = context.wrap_bio(to_browser, to_server, server_hostname="gw1.plant.example")
-    far = server.wrap_bio(to_server, to_browser, server_side=True)
+    server_end = server.wrap_bio(to_server, to_browser, server_side=True)
     for _ in range(3):
-        for end in (browser, far):
+        for end in (browser, server_end):
             try:
                 end.do_handshake()
             except ssl.SSLWantReadError:
                 pass
-    found = browser.getpeercert()
-    assert found is not None
-    return int(ssl.cert_time_to_seconds(str(found["notAfter"]))) * 1000
+    certificate = browser.getpeercert()
+    assert certificate is not None
+    return int(ssl.cert_time_to_seconds(str(certificate["notAfter"]))) * 1000

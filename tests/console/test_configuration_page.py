@@ -1,4 +1,4 @@
-"""The configuration is changed in a browser, and comes back by itself where nobody confirms it."""
+"""The configuration is edited in a browser, and rolls back automatically unless it is confirmed."""
 
 from __future__ import annotations
 
@@ -43,22 +43,22 @@ devices:
 
 @pytest.fixture(scope="module")
 def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    """Two files, as people write them."""
-    made = start_site(tmp_path_factory.mktemp("site"), plant)
-    home = made.gateway.config_dir
-    (home / "devices").mkdir()
-    (home / "devices" / "oven.yaml").write_text(OVEN)
-    (home / "gateway.yaml").write_text(SITE.format(port=plant.port))
-    made.gateway.reload()
-    yield made
-    made.kill()
-    made.gateway.kill()
-    assert "Traceback" not in made.log + made.gateway.logs()
+    """A console whose configuration consists of two hand-written files."""
+    site = start_site(tmp_path_factory.mktemp("site"), plant)
+    config_dir = site.gateway.config_dir
+    (config_dir / "devices").mkdir()
+    (config_dir / "devices" / "oven.yaml").write_text(OVEN)
+    (config_dir / "gateway.yaml").write_text(SITE.format(port=plant.port))
+    site.gateway.reload()
+    yield site
+    site.kill()
+    site.gateway.kill()
+    assert "Traceback" not in site.log + site.gateway.logs()
 
 
 @pytest.fixture
 def oven(console: Console) -> Iterator[Path]:
-    """The file of the device, as it was after each test."""
+    """The device's configuration file, which is restored after each test."""
     yield (path := console.gateway.config_dir / "devices" / "oven.yaml")
     path.write_text(OVEN)
 
@@ -85,17 +85,17 @@ def waiting_ms(seconds: float) -> float:
 
 
 @pytest.mark.long
-def test_a_fault_is_shown_in_its_line(open_page: Callable[..., Any], oven: Path) -> None:
+def test_error_is_shown_at_its_line(open_page: Callable[..., Any], oven: Path) -> None:
     page = open_oven(open_page("erik", "configuration"))
     type_behind(page, "unit: 1", "\nlnk: plc")
-    fault = page.wait_for_selector("#faults button", timeout=waiting_ms(15))
-    assert fault.text_content().startswith("devices/oven.yaml:5:5: found unknown key 'lnk'")
+    error = page.wait_for_selector("#faults button", timeout=waiting_ms(15))
+    assert error.text_content().startswith("devices/oven.yaml:5:5: found unknown key 'lnk'")
     assert page.locator(".cm-lintRange-error").text_content() == "lnk"
     page.click("#undo-file")
     page.wait_for_selector("#verdict:has-text('No errors')", timeout=waiting_ms(15))
     for line, typed, offered, expected in (
         ("unit: 1", "\ndem", "demote", "demote: "),
-        ("count:", "\nr3: {at: 'hr:3', scan: n", "normal", "scan: normal"),  # which another file names
+        ("count:", "\nr3: {at: 'hr:3', scan: n", "normal", "scan: normal"),  # defined in another file
         ("count:", "\nr2: {at: 'hr:2', type: uint1", "uint16", "r2: {at: 'hr:2', type: uint16}"),
         ("count:", "\n<script>alert(1)</script>: {at: 'hr:2'}", "", "<script>alert(1)</script>"),
     ):
@@ -109,7 +109,7 @@ def test_a_fault_is_shown_in_its_line(open_page: Callable[..., Any], oven: Path)
 
 
 @pytest.mark.long
-def test_a_draft_survives_its_tab_its_session_and_a_change_by_hand(
+def test_draft_survives_closed_tab_logout_and_manual_edit(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration", viewport={"width": 390, "height": 800}))
@@ -119,20 +119,20 @@ def test_a_draft_survives_its_tab_its_session_and_a_change_by_hand(
     page.context.close()
     assert console.client("erik")("DELETE", "session").code == 204
     oven.write_text(by_hand := f"{OVEN}# by hand\n")
-    again = open_oven(open_page("erik", "configuration"))
-    again.click("button:has-text('Compare versions')")
-    again.wait_for_selector("dialog p:has-text('machine changed this file too. The changes merge')")
-    again.click("dialog button:has-text('Use merged text')")
-    again.wait_for_selector(".cm-line:has-text('# by hand')")
-    assert again.locator(".cm-line", has_text="unit: 10").count() == 1
-    assert "oven.yaml changed" in again.locator("#files [aria-current]").text_content()
-    with again.expect_response("**/config/draft"):
-        again.click("#undo-file")
+    reopened = open_oven(open_page("erik", "configuration"))
+    reopened.click("button:has-text('Compare versions')")
+    reopened.wait_for_selector("dialog p:has-text('machine changed this file too. The changes merge')")
+    reopened.click("dialog button:has-text('Use merged text')")
+    reopened.wait_for_selector(".cm-line:has-text('# by hand')")
+    assert reopened.locator(".cm-line", has_text="unit: 10").count() == 1
+    assert "oven.yaml changed" in reopened.locator("#files [aria-current]").text_content()
+    with reopened.expect_response("**/config/draft"):
+        reopened.click("#undo-file")
     assert oven.read_text() == by_hand
 
 
 @pytest.mark.long
-def test_what_is_confirmed_stays_with_its_comments(
+def test_confirmed_change_is_kept_with_its_comments(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration"))
@@ -149,29 +149,29 @@ def test_what_is_confirmed_stays_with_its_comments(
 
 
 @pytest.mark.long
-def test_the_editor_says_where_nothing_can_be_written(open_page: Callable[..., Any]) -> None:
-    """What makes the gateway say so is in tests/api/management: root may write everywhere."""
+def test_editor_reports_read_only_configuration(open_page: Callable[..., Any]) -> None:
+    """The detection itself is tested in tests/api/management, because root can write everywhere."""
     page = open_page("erik", "you")
-    why = "the service may not write there"
+    reason = "the service may not write there"
     page.route(
-        "**/api/v1/config", lambda route: route.fulfill(json={**route.fetch().json(), "read_only": why})
+        "**/api/v1/config", lambda route: route.fulfill(json={**route.fetch().json(), "read_only": reason})
     )
     page.goto("configuration")
-    page.wait_for_selector(f"#notices:has-text('The configuration is read-only: {why}')")
+    page.wait_for_selector(f"#notices:has-text('The configuration is read-only: {reason}')")
 
 
 def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
     headers = {"Authorization": f"Bearer {log_in(console.url, 'erik', PASSWORD)}"}
     old = http.client.HTTPConnection(console.url.removeprefix("http://"), timeout=patience(10))
 
-    def say(method: str, path: str, body: object = None) -> Any:
+    def send(method: str, path: str, body: object = None) -> Any:
         old.request(method, f"/api/v1/config{path}", json.dumps(body), headers)
-        answer = old.getresponse()
-        return answer.status, json.loads(answer.read() or b"null"), answer.getheader("connection")
+        response = old.getresponse()
+        return response.status, json.loads(response.read() or b"null"), response.getheader("connection")
 
-    say("GET", "")
+    send("GET", "")
     files = {"files": {"devices/oven.yaml": OVEN + "# new\n"}}
-    digest = say("GET", "/files/devices/oven.yaml")[1]["digest"]
+    digest = send("GET", "/files/devices/oven.yaml")[1]["digest"]
     other = ask(
         console.url,
         "POST",
@@ -180,16 +180,16 @@ def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
         **headers,
     )
     assert other.code == 202, other
-    code, said, then = say("POST", "/confirm", {})
-    assert (code, said["field"], then) == (409, "connection", "close")
-    assert say("POST", "/confirm", {})[0] == 202
-    until(lambda: say("GET", "/change")[1] is None, "its end")
+    code, problem, connection_header = send("POST", "/confirm", {})
+    assert (code, problem["field"], connection_header) == (409, "connection", "close")
+    assert send("POST", "/confirm", {})[0] == 202
+    until(lambda: send("GET", "/change")[1] is None, "its end")
     old.close()
     assert oven.read_text().endswith("# new\n")
 
 
 @pytest.mark.long
-def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the_rest(
+def test_second_concurrent_editor_merges_changes_and_resolves_conflict(
     open_page: Callable[..., Any], oven: Path
 ) -> None:
     oven.write_text(OVEN)
@@ -209,7 +209,7 @@ def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the
     second.wait_for_selector(
         "dialog p:has-text('anna changed this file too. One conflict needs your choice')"
     )
-    assert [one.inner_text()[:8] for one in second.locator("dialog legend").all()] == [
+    assert [legend.inner_text()[:8] for legend in second.locator("dialog legend").all()] == [
         "1. Only ",
         "2. Only ",
         "3. Confl",
@@ -228,7 +228,7 @@ def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the
 
 
 @pytest.mark.long
-def test_without_a_connection_the_one_of_before_comes_back(
+def test_unconfirmed_change_rolls_back_after_connection_loss(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration"))
@@ -237,14 +237,14 @@ def test_without_a_connection_the_one_of_before_comes_back(
     option = page.wait_for_selector("dialog [name=within] option", state="attached", timeout=waiting_ms(15))
     option.evaluate("option => { option.value = '5'; }")
     page.click("dialog button:text-is('Apply')")
-    until(lambda: "unit: 10" in oven.read_text(), "the new one")
+    until(lambda: "unit: 10" in oven.read_text(), "the new configuration")
     console.kill()
-    until(lambda: oven.read_text() == OVEN, "the one of before")
+    until(lambda: oven.read_text() == OVEN, "the previous configuration")
     console.gateway.await_log("rolled back to the previous configuration")
     console.start()
 
 
-def test_a_gateway_that_is_killed_starts_with_the_one_of_before(
+def test_killed_gateway_starts_with_previous_configuration(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
     page = open_oven(open_page("erik", "configuration"))
@@ -256,13 +256,13 @@ def test_a_gateway_that_is_killed_starts_with_the_one_of_before(
     console.gateway.start()
     assert oven.read_text() == OVEN
     until(lambda: console.log.count("connected to the gateway") == 2, "a console that has its gateway")
-    again = open_oven(open_page("erik", "configuration"))
-    again.wait_for_selector("text=was rolled back: the gateway stopped before the change was kept")
-    assert again.locator(".cm-line", has_text="unit: 10").count() == 1  # his text is still there
+    reopened = open_oven(open_page("erik", "configuration"))
+    reopened.wait_for_selector("text=was rolled back: the gateway stopped before the change was committed")
+    assert reopened.locator(".cm-line", has_text="unit: 10").count() == 1  # the user's draft is still there
 
 
 @pytest.mark.long
-def test_devices_are_found_on_a_link_and_come_into_the_editor(
+def test_discovered_devices_open_in_editor(
     open_page: Callable[..., Any], console: Console, plant: Plant, oven: Path
 ) -> None:
     plant.counts[2] = 0  # a second unit is connected
@@ -278,20 +278,22 @@ def test_devices_are_found_on_a_link_and_come_into_the_editor(
     page.wait_for_selector("#notices :text('unit-1 is oven')")
     page.wait_for_selector("#verdict:has-text('No errors')", timeout=waiting_ms(15))
     page.wait_for_selector("#files [aria-current]:has-text('devices/plc.yaml')")
-    assert list(oven.parent.iterdir()) == [oven]  # nothing is taken over by itself
+    assert list(oven.parent.iterdir()) == [oven]  # nothing is applied automatically
     with page.expect_response("**/config/draft"):
         page.click("#undo-file")
 
 
 @pytest.mark.long
-def test_a_list_is_imported_and_what_is_wrong_is_refused_at_once(console: Console) -> None:
+def test_list_is_imported_and_invalid_requests_are_rejected_immediately(console: Console) -> None:
     erik = ApiClient(console, "erik")
     table = b"Name;Host;Slave;Address;Type\nspeed;10.0.0.3;4;40001;UINT16\n"
     job = erik("POST", "import?format=csv&file=My%20list.csv&option=addresses%3Dmodicon", table)
     assert job.code == 202, job.body
     path = f"jobs/{job.json['id']}"
-    found = until(lambda: one if (one := erik("GET", path).json)["state"] != "running" else None, "the job")
-    assert found["has_draft"], found
+    finished = until(
+        lambda: status if (status := erik("GET", path).json)["state"] != "running" else None, "the job"
+    )
+    assert finished["has_draft"], finished
     draft = erik("POST", f"{path}/draft", {}).json
     assert list(draft["files"]) == ["devices/My_list.yaml"]
     assert "speed" in draft["files"]["devices/My_list.yaml"]
@@ -306,14 +308,14 @@ def test_a_list_is_imported_and_what_is_wrong_is_refused_at_once(console: Consol
         ({"driver": "modbus", "options": {"line": "19200-8E1"}}, "options"),
         ({"driver": "modbus", "options": {"host": []}}, "options"),
     ]:
-        refused = erik("POST", "scan", body)
-        assert (refused.code // 100, refused.json["field"]) == (4, field), refused.body
+        rejected = erik("POST", "scan", body)
+        assert (rejected.code // 100, rejected.json["field"]) == (4, field), rejected.body
     assert erik("POST", "import?format=csv&file=x.csv").json["field"] == "file"
 
 
 @pytest.mark.long
-def test_a_server_that_describes_itself_is_imported(console: Console, tmp_path: Path) -> None:
-    """Over a connection of the tool's own, which needs a folder for its certificate."""
+def test_opcua_server_is_imported(console: Console, tmp_path: Path) -> None:
+    """The import tool opens its own connection, which needs a folder for its certificate."""
     (tmp_path / "gateway.yaml").write_text(
         'version: 1\ngateway: {name: x}\nlinks: {press: {driver: opcua, url: "opc.tcp://127.0.0.1:4840"}}\n'
         'devices: {press-1: {link: press, tags: {temp: {at: "ns=2;s=Temp", type: float}}}}\n'
@@ -322,14 +324,15 @@ def test_a_server_that_describes_itself_is_imported(console: Console, tmp_path: 
     with subprocess.Popen([*command, "--listen", "127.0.0.1:0"], stdout=subprocess.PIPE, text=True) as server:
         try:
             assert server.stdout is not None
-            found = re.search(r"listening on (\S*?)(127\.0\.0\.1:\d+)", server.stdout.readline())
-            assert found is not None
+            match = re.search(r"listening on (\S*?)(127\.0\.0\.1:\d+)", server.stdout.readline())
+            assert match is not None
             erik = ApiClient(console, "erik")
-            job = erik("POST", f"import?format=opcua&file={found[2]}")
+            job = erik("POST", f"import?format=opcua&file={match[2]}")
             assert job.code == 202, job.body
             path = f"jobs/{job.json['id']}"
             done = until(
-                lambda: one if (one := erik("GET", path).json)["state"] != "running" else None, "the job"
+                lambda: status if (status := erik("GET", path).json)["state"] != "running" else None,
+                "the job",
             )
             assert done["has_draft"], done
             assert "2;s=Temp" in str(erik("POST", f"{path}/draft", {}).json["files"])
@@ -347,7 +350,10 @@ def test_a_scan_can_be_stopped(console: Console, plant: Plant) -> None:
         path = f"jobs/{job['id']}"
         until(lambda: erik("GET", path).json["lines"], "its first line")
         assert erik("DELETE", path).code == 204
-        until(lambda: (one := erik("GET", path).json)["ended_ms"] and one["state"] == "cancelled", "its end")
+        until(
+            lambda: (status := erik("GET", path).json)["ended_ms"] and status["state"] == "cancelled",
+            "its end",
+        )
     finally:
         plant.is_silent = False
 

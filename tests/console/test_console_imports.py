@@ -22,7 +22,7 @@ print([name for name in {HEAVY} if name in sys.modules])
 """
 
 
-def test_the_console_and_all_pages_import_nothing_that_reads_a_configuration_or_keys() -> None:
+def test_console_and_pages_import_no_configuration_or_key_modules() -> None:
     assert all(map(find_spec, HEAVY))
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"

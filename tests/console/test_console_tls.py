@@ -1,4 +1,4 @@
-"""The console over TLS: a certificate that it makes itself, the site's own, and a proxy in front."""
+"""The console over TLS, with a generated certificate, a custom certificate or a reverse proxy."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ def with_tls(config: dict[str, Any]) -> None:
 
 @pytest.fixture(scope="module")
 def secure(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    made = start_site(tmp_path_factory.mktemp("secure"), plant, with_tls)
-    yield made
-    made.kill()
-    made.gateway.kill()
+    site = start_site(tmp_path_factory.mktemp("secure"), plant, with_tls)
+    yield site
+    site.kill()
+    site.gateway.kill()
 
 
 def ask(
@@ -44,7 +44,7 @@ def ask(
     authority: Path | None = None,
     **fields: str,
 ) -> tuple[int, bytes, dict[str, str]]:
-    """By its name in the certificate, and not the address to which the test connects."""
+    """Send an HTTPS request, using the host name in the certificate rather than the IP address."""
     trusted = authority or console.gateway.state / "console-files/authority.pem"
     context = ssl.create_default_context(cafile=str(trusted))
     link = http.client.HTTPSConnection("localhost", int(console.url.rpartition(":")[2]), context=context)
@@ -57,11 +57,11 @@ def ask(
         link.close()
 
 
-def test_whoever_trusts_its_authority_gets_the_pages(secure: Console) -> None:
+def test_client_that_trusts_the_authority_gets_pages(secure: Console) -> None:
     code, body, fields = ask(secure, "GET", "/login")
     assert code == 200
     assert b"Authorised use only" in body
-    assert "strict-transport-security" not in {name.lower() for name in fields}  # it would lock people out
+    assert "strict-transport-security" not in {name.lower() for name in fields}  # HSTS would lock users out
     assert (
         ask(secure, "GET", "/authority.pem")[1]
         == (secure.gateway.state / "console-files/authority.pem").read_bytes()
@@ -69,24 +69,25 @@ def test_whoever_trusts_its_authority_gets_the_pages(secure: Console) -> None:
     assert secure.gateway.status()["services"]["management"] == [secure.url]
 
 
-def test_the_sites_own_certificate_holds_at_once_and_can_be_taken_back(
-    secure: Console, tmp_path: Path
-) -> None:
-    other = prepare(tmp_path, ["localhost"])  # any certificate that the console has not made for itself
+def test_custom_certificate_applies_immediately_and_can_be_removed(secure: Console, tmp_path: Path) -> None:
+    other = prepare(tmp_path, ["localhost"])  # any certificate that this console did not generate
     token = json.loads(ask(secure, "POST", "/api/v1/session", {"name": "anna", "password": PASSWORD})[1])[
         "secret"
     ]
     bearer = {"Authorization": f"Bearer {token}"}
     upload = {"certificate": Path(other.file).read_text(), "key": Path(other.key_file).read_text()}
-    wrong = {**upload, "key": (secure.gateway.state / "console-files/server.key").read_text()}
-    code, body, _ = ask(secure, "PUT", "/api/v1/certificate", wrong, **bearer)
-    assert (code, json.loads(body)["detail"]) == (400, "the key belongs to another certificate")
+    mismatched = {**upload, "key": (secure.gateway.state / "console-files/server.key").read_text()}
+    code, body, _ = ask(secure, "PUT", "/api/v1/certificate", mismatched, **bearer)
+    assert (code, json.loads(body)["detail"]) == (400, "the key does not match the certificate")
     assert ask(secure, "PUT", "/api/v1/certificate", upload)[0] == 401
 
     code, body, _ = ask(secure, "PUT", "/api/v1/certificate", upload, **bearer)
     assert (code, json.loads(body)["is_own"]) == (200, True)
-    written = [one["by"] for one in secure.gateway.audit("access") if one["did"] == "replace-certificate"]
-    assert written == ["user:anna"] * 2  # first the line, then the change: the wrong one has one, too
+    written = [
+        record["by"] for record in secure.gateway.audit("access") if record["did"] == "replace-certificate"
+    ]
+    # the audit record precedes the change, so the rejected upload has one too
+    assert written == ["user:anna"] * 2
     with pytest.raises(ssl.SSLCertVerificationError):
         ask(secure, "GET", "/login")
     code, _, fields = ask(secure, "GET", "/login", authority=tmp_path / "authority.pem")
@@ -95,7 +96,8 @@ def test_the_sites_own_certificate_holds_at_once_and_can_be_taken_back(
     code, _, fields = ask(
         secure, "DELETE", "/api/v1/certificate", authority=tmp_path / "authority.pem", **bearer
     )
-    assert (code, fields["strict-transport-security"]) == (200, "max-age=0")  # else browsers would insist
+    # otherwise browsers would keep enforcing HSTS
+    assert (code, fields["strict-transport-security"]) == (200, "max-age=0")
     assert ask(secure, "GET", "/login")[0] == 200
 
 
@@ -115,7 +117,7 @@ def test_an_administrator_replaces_the_certificate_on_its_page(
     page.goto("system/certificate")
     page.wait_for_selector("#names:has-text('gw1.plant.example')", timeout=patience(10) * 1000)
     page.set_input_files("[name=certificate]", other.file)
-    page.set_input_files("[name=key]", other.file)  # no key
+    page.set_input_files("[name=key]", other.file)  # not a key file
     page.click("#upload .main")
     page.wait_for_selector("#result.bad:has-text('private key')", timeout=patience(10) * 1000)
     page.set_input_files("[name=certificate]", other.file)

@@ -1,4 +1,4 @@
-"""`script/run` prints an address that opens the demo plant, for whoever has it."""
+"""`script/run` prints a URL that opens the demo plant without a login."""
 
 from __future__ import annotations
 
@@ -24,9 +24,7 @@ SET = """async (value) => {
 
 
 @pytest.mark.long
-def test_the_address_of_the_demo_opens_its_plant_and_its_set_point_can_be_tried(
-    chromium: Any, tmp_path: Path
-) -> None:
+def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, tmp_path: Path) -> None:
     log = tmp_path / "log"
     with log.open("wb") as out:
         demo = subprocess.Popen(
@@ -45,7 +43,8 @@ def test_the_address_of_the_demo_opens_its_plant_and_its_set_point_can_be_tried(
         page.click("[data-opens=write]")
         page.fill("#write [name=value]", "66")
         assert page.is_enabled("#write button.main")
-        assert page.evaluate(SET, 66) == "verified"  # the dialog minds when the demo writes meanwhile
+        # uses the API because the dialog objects if the demo writes in the meantime
+        assert page.evaluate(SET, 66) == "verified"
         context.close()
     finally:
         demo.terminate()

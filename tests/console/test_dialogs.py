@@ -1,4 +1,7 @@
-"""What people change in a real browser besides set-points, alarms and files: held values, secrets, jobs."""
+"""Browser dialogs for substituted values, secrets and jobs.
+
+Other files cover set-points, alarms and files.
+"""
 
 from __future__ import annotations
 
@@ -25,31 +28,31 @@ def console(whole_site: Console) -> Console:
 
 
 @pytest.mark.long
-def test_another_value_is_shown_until_somebody_lets_go(open_page: Callable[..., Any]) -> None:
+def test_substituted_value_is_shown_until_released(open_page: Callable[..., Any]) -> None:
     page = open_page("otto", "tags/oven/odd")
     page.wait_for_selector("#now.good", timeout=WITHIN_MS)
     page.click("[data-opens=hold]")
     page.fill("#hold [name=value]", "much")
     page.fill("#hold [name=why]", "the <b>probe</b> is out")
     page.click("#hold button.main")
-    page.wait_for_selector("#hold .problem:has-text('whole number')", timeout=WITHIN_MS)
+    page.wait_for_selector("#hold .problem:has-text('an integer')", timeout=WITHIN_MS)
     page.fill("#hold [name=value]", "4711")
     page.click("#hold button.main")
-    held = page.wait_for_selector("#people .notice:has-text('Substituted as 4711')", timeout=WITHIN_MS)
-    assert "by otto since" in held.inner_text()
-    assert "the <b>probe</b> is out" in held.inner_text()
+    notice = page.wait_for_selector("#people .notice:has-text('Substituted as 4711')", timeout=WITHIN_MS)
+    assert "by otto since" in notice.inner_text()
+    assert "the <b>probe</b> is out" in notice.inner_text()
     page.wait_for_selector("#now.uncertain .value:text-is('4711')", timeout=WITHIN_MS)
     page.click("#people button.release")
     page.wait_for_selector("#people td:has-text('released from substituted')", timeout=WITHIN_MS)
     page.wait_for_selector("#now.good .value:not(:text-is('4711'))", timeout=WITHIN_MS)
 
 
-def test_a_secret_is_set_and_nobody_reads_it(open_page: Callable[..., Any], console: Console) -> None:
+def test_secret_can_be_set_but_not_read(open_page: Callable[..., Any], console: Console) -> None:
     erik = console.client("erik")
 
     def await_connections() -> None:
-        """With another secret: until then nothing else can be changed."""
-        until(lambda: erik("GET", "config/change").json is None, "the end of the trial")
+        """Wait until the secret change is complete; until then, no other change is accepted."""
+        until(lambda: erik("GET", "config/change").json is None, "the end of the pending change")
 
     page = open_page("erik", "configuration")
     page.click("#secrets button:has-text('Add secret')", timeout=WITHIN_MS)
@@ -57,8 +60,8 @@ def test_a_secret_is_set_and_nobody_reads_it(open_page: Callable[..., Any], cons
     page.fill("dialog [name=value]", "hidden words")
     page.click("dialog button.main")
     page.wait_for_selector("#secrets tr:has-text('broker')", timeout=WITHIN_MS)
-    kept = console.gateway.state / "credentials/broker"
-    assert kept.read_text() == "hidden words"
+    secret_file = console.gateway.state / "credentials/broker"
+    assert secret_file.read_text() == "hidden words"
     await_connections()
     page.reload()
     page.wait_for_selector("#secrets tr:has-text('broker')", timeout=WITHIN_MS)
@@ -69,12 +72,12 @@ def test_a_secret_is_set_and_nobody_reads_it(open_page: Callable[..., Any], cons
     page.click("dialog button:has-text('Delete')")
     page.wait_for_selector("#secrets tr:has-text('broker')", state="detached", timeout=WITHIN_MS)
     await_connections()
-    assert not kept.exists()
+    assert not secret_file.exists()
 
 
-def test_a_job_is_stopped_and_removed_by_its_button(open_page: Callable[..., Any], tmp_path: Path) -> None:
-    """The page of a gateway with two jobs, as the console makes it; others test real ones."""
-    known = {
+def test_buttons_stop_and_remove_jobs(open_page: Callable[..., Any], tmp_path: Path) -> None:
+    """Use the console's rendering of two fake jobs. Other tests cover real jobs."""
+    common = {
         "about": "plc",
         "by": "erik",
         "begun_ms": 1,
@@ -82,26 +85,26 @@ def test_a_job_is_stopped_and_removed_by_its_button(open_page: Callable[..., Any
         "has_draft": False,
         "result": "",
     }
-    jobs = [{**known, "id": "a1", "what": "scan", "state": "running"},
-            {**known, "id": "b2", "what": "import", "state": "done"}]  # fmt: skip
+    jobs = [{**common, "id": "a1", "what": "scan", "state": "running"},
+            {**common, "id": "b2", "what": "import", "state": "done"}]  # fmt: skip
 
-    async def made() -> bytes:
+    async def render() -> bytes:
         app, gateway = in_memory.console(tmp_path), in_memory.Gateway(lambda _: (200, {"jobs": jobs}))
         gateway.meet(app)
         return (await in_memory.ask(app, "GET", "/system/jobs", cookie="gateway-session=of-anna")).body
 
-    with ThreadPoolExecutor() as beside:  # the browser has the event loop of this thread
-        html, wishes = beside.submit(lambda: run(made())).result(), list[tuple[str, str]]()
+    with ThreadPoolExecutor() as pool:  # the browser uses this thread's event loop
+        html, requests = pool.submit(lambda: run(render())).result(), list[tuple[str, str]]()
 
-    def take(route: Any) -> None:
-        wishes.append((route.request.method, route.request.url.rpartition("/")[2]))
+    def handle(route: Any) -> None:
+        requests.append((route.request.method, route.request.url.rpartition("/")[2]))
         route.fulfill(status=204)
 
     page = open_page("erik")
     page.route("**/system/jobs", lambda route: route.fulfill(body=html, content_type="text/html"))
-    page.route("**/api/v1/jobs/*", take)
+    page.route("**/api/v1/jobs/*", handle)
     page.goto("system/jobs")
-    for what, word, job in (("Scan", "Stop", "a1"), ("Import", "Remove", "b2")):
+    for kind, button, job in (("Scan", "Stop", "a1"), ("Import", "Remove", "b2")):
         with page.expect_response(f"**/api/v1/jobs/{job}"):
-            page.locator("tr", has_text=what).get_by_role("button", name=word).click()
-    assert wishes == [("DELETE", "a1"), ("DELETE", "b2")]
+            page.locator("tr", has_text=kind).get_by_role("button", name=button).click()
+    assert requests == [("DELETE", "a1"), ("DELETE", "b2")]

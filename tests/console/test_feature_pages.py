@@ -1,4 +1,4 @@
-"""Pages and panels of installed features, also those that fail."""
+"""Pages and panels of installed features, including ones that fail."""
 
 import asyncio
 from contextlib import contextmanager
@@ -72,13 +72,19 @@ def test_a_feature_adds_a_page_a_panel_and_a_script(tmp_path):
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
-        ({"pages.py": "1 / 0"}, "feature note does not load: ZeroDivisionError"),
+        ({"pages.py": "1 / 0"}, "feature note failed to load: ZeroDivisionError"),
         ({"pages.py": "PAGES = (1,)"}, "feature note has int among its pages"),
-        ({"pages.py": PAGES % ("''", "/tags")}, "feature note has the page /tags, which the console"),
-        ({"static/console.js": ""}, "feature note has the file static/console.js, which the console"),
+        (
+            {"pages.py": PAGES % ("''", "/tags")},
+            "feature note defines the page /tags, which already exists in the console",
+        ),
+        (
+            {"static/console.js": ""},
+            "feature note defines the file static/console.js, which already exists in the console",
+        ),
     ],
 )
-def test_pages_that_cannot_be_used_are_named_and_left_out(tmp_path, files, reason):
+def test_unusable_pages_are_reported_and_skipped(tmp_path, files, reason):
     with installed(tmp_path, files):
         assert get(tmp_path, "/note")[0] == 404
         assert reason in get(tmp_path, "/system")[1]
@@ -87,7 +93,7 @@ def test_pages_that_cannot_be_used_are_named_and_left_out(tmp_path, files, reaso
 @pytest.mark.parametrize(
     "files", [{"pages.py": PAGES % ("1 / 0", "/note")}, {"templates/note_panel.html": "{{ undefined }}"}]
 )
-def test_a_failing_panel_does_not_take_the_page_with_it(tmp_path, files, caplog):
+def test_failing_panel_does_not_break_page(tmp_path, files, caplog):
     with installed(tmp_path, files):
         code, page = get(tmp_path, "/tags/oven/0")
     assert code == 200
@@ -124,7 +130,7 @@ PAGES = ({part},)
         ("panel(slot='tag')", "slot must be one of"),
     ],
 )
-def test_a_mistyped_declaration_is_named_and_left_out(tmp_path, part, reason):
+def test_invalid_declaration_is_reported_and_skipped(tmp_path, part, reason):
     with installed(tmp_path, declaring(part)):
         assert get(tmp_path, "/note")[0] == 404
         code, page = get(tmp_path, "/system")

@@ -1,4 +1,4 @@
-"""The fleet's page in a browser: what it shows, and who may stop, go on and return."""
+"""The fleet page in a browser: what it shows, and who may stop, resume and roll back a roll-out."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ def console(whole_site):
 
 @pytest.fixture
 def fleet(console):
-    made = busy_fleet(ODD)
-    with served_at(console.gateway.state, made):
-        yield made
+    fake_fleet = busy_fleet(ODD)
+    with served_at(console.gateway.state, fake_fleet):
+        yield fake_fleet
 
 
-def test_a_gateway_that_keeps_no_fleet_says_so(console):
-    said = console.client("vera")("GET", "fleet")
-    assert (said.code, "keeps no fleet" in said.json["detail"]) == (404, True)
+def test_gateway_that_is_not_a_fleet_server_returns_404(console):
+    response = console.client("vera")("GET", "fleet")
+    assert (response.code, "is not a fleet server" in response.json["detail"]) == (404, True)
 
 
 @pytest.mark.long
-def test_a_stopped_rollout_goes_on_and_returns(open_page, console, fleet):
+def test_stopped_rollout_is_resumed_and_rolled_back(open_page, console, fleet):
     require("axe-core")
     page = open_page("anna", "you", bypass_csp=True, viewport={"width": 390, "height": 800})
     page.context.add_init_script(path=SCRIPT)
@@ -65,7 +65,7 @@ def test_a_stopped_rollout_goes_on_and_returns(open_page, console, fleet):
     assert {(deed["did"], deed["about"]) for deed in deeds} >= {("fleet-return", "roll-out 1")}
 
 
-def test_the_page_follows_by_itself_and_offers_a_viewer_nothing(open_page, fleet):
+def test_page_updates_automatically_and_viewer_has_no_actions(open_page, fleet):
     page = open_page("vera", "system/fleet?find=pump-001")
     assert page.locator("main button[data-opens]").count() == 0
     page.wait_for_selector("#clock:has-text(':')")

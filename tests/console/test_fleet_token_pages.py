@@ -48,7 +48,7 @@ def test_an_administrator_creates_and_revokes_a_token(open_page, console, server
     text = page.input_value("dialog[open] textarea")
     token = parse_token(text.encode())
     enrol(new_gateway(tmp_path / "a"), token, url=token.url, template="pump-1")
-    with pytest.raises(FleetError, match="a token replaces none"):
+    with pytest.raises(FleetError, match="a token cannot replace a gateway"):
         enrol(new_gateway(tmp_path / "b"), token, url=token.url, template="pump-1")
     page.click("button:text('Done')")
 
@@ -77,4 +77,6 @@ def test_an_administrator_replaces_a_gateway(console, server):
     assert api("POST", "fleet/gateways", admission).code == 409
     assert api("POST", "fleet/gateways", admission | {"replace": True}).code == 204
     assert pairing.result().gateway == "pump-7"
-    assert api("GET", "fleet/audit").json[-1]["did"] == "replaced pump-7 by a gateway with other keys"
+    assert (
+        api("GET", "fleet/audit").json[-1]["did"] == "replaced pump-7 with a gateway that has different keys"
+    )

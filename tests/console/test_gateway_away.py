@@ -1,4 +1,4 @@
-"""While the gateway is away or busy, each route of the console says so, and when to try again."""
+"""While the gateway is unavailable or busy, every console route returns 503 with Retry-After."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.console.console_in_memory import Answer, Gateway, Said, ask, console
 from tests.virtual_time import run
 
 ANNA = {"cookie": "gateway-session=of-anna; gateway-openid=x", "accept": "text/html"}
-WITHOUT = {  # what a console answers by itself
+WITHOUT = {  # routes that the console serves without the gateway
     "GET /static/a/a",
     "GET /authority.pem",
     "GET /display",
@@ -24,7 +24,7 @@ WITHOUT = {  # what a console answers by itself
 
 
 def questions(app: ConsoleApp) -> Iterator[tuple[str, str]]:
-    """Method and path of everything there is; what is variable in it is `a`."""
+    """Yield the method and path of every route, with `a` for each path parameter."""
     for line in RIGHTS:
         method, path = line.split()
         yield method, "/api/v1" + re.sub(r"{.*?}", "a", path)
@@ -40,14 +40,14 @@ async def asked(app: ConsoleApp, method: str, path: str) -> Said:
     return await ask(app, method, path + query, body, **ANNA, x_csrf_token=app.visitors.csrf("of-anna"))
 
 
-def judge(said: Said, where: str, *, seconds: str) -> None:
-    assert said.code == 503, (where, said)
-    assert said.headers["retry-after"] == seconds, (where, said)
-    expected = "application/problem+json" if "/api/" in where else "text/html"
-    assert said.headers["content-type"].startswith(expected), (where, said)
+def judge(response: Said, route: str, *, seconds: str) -> None:
+    assert response.code == 503, (route, response)
+    assert response.headers["retry-after"] == seconds, (route, response)
+    expected = "application/problem+json" if "/api/" in route else "text/html"
+    assert response.headers["content-type"].startswith(expected), (route, response)
 
 
-def test_without_a_gateway_every_route_says_when_to_try_again(tmp_path: Path) -> None:
+def test_every_route_returns_retry_after_without_gateway(tmp_path: Path) -> None:
     async def main() -> None:
         app = console(tmp_path)
         count = 0
@@ -61,17 +61,17 @@ def test_without_a_gateway_every_route_says_when_to_try_again(tmp_path: Path) ->
     run(main())
 
 
-def test_what_a_busy_gateway_says_reaches_who_asked(tmp_path: Path) -> None:
-    def busy(_ask: Ask) -> Answer:
-        return 503, {"title": "Busy", "detail": "64 requests are under way"}
+def test_busy_response_of_gateway_reaches_client(tmp_path: Path) -> None:
+    def busy(_request: Ask) -> Answer:
+        return 503, {"title": "Busy", "detail": "too many requests in progress (limit 64)"}
 
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway(busy, headers=(("Retry-After", "7"),))
         gateway.meet(app)
         for path in ("/", "/system/logs", "/links/plc", "/api/v1/status", "/openid-login"):
-            said = await asked(app, "GET", path)
-            judge(said, path, seconds="7")
-            assert b"64 requests are under way" in said.body
+            response = await asked(app, "GET", path)
+            judge(response, path, seconds="7")
+            assert b"too many requests in progress (limit 64)" in response.body
         judge(await asked(app, "POST", "/login"), "/login", seconds="7")
 
     run(main())

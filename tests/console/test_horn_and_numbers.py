@@ -1,4 +1,4 @@
-"""The horn wherever an operator leaves the console, and exact numbers in the dialog that writes a tag."""
+"""The horn sounds on any page that is left open, and the write dialog shows exact numbers."""
 
 from __future__ import annotations
 
@@ -40,16 +40,16 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
             "big": {"at": "hr:122", "type": "uint32", "write": {"min": 1000001, "max": 1234567}},
         }
 
-    made = start_site(tmp_path_factory.mktemp("horn"), plant, change)
-    yield made
-    made.kill()
-    made.gateway.kill()
-    assert "Traceback" not in made.log, made.log
+    site = start_site(tmp_path_factory.mktemp("horn"), plant, change)
+    yield site
+    site.kill()
+    site.gateway.kill()
+    assert "Traceback" not in site.log, site.log
 
 
 @pytest.fixture
 def raise_alarm(plant: Plant, console: Console) -> Iterator[Callable[[], None]]:
-    """Raise the oven's alarm. It is cleared and acknowledged after the test."""
+    """A function that raises the oven's alarm. The alarm is cleared and acknowledged after the test."""
     yield lambda: plant.setpoints.update({(1, 100): 180})
     plant.setpoints[1, 100] = 20
     otto = console.client("otto")
@@ -64,7 +64,7 @@ def with_sound(open_page: Callable[..., Any], path: str, script: str = "") -> An
     page.click("#sound:has-text('Sound is off')")
     page.add_init_script(RECORD_TONES + script)
     page.goto(path)
-    page.click("h1")  # in case the browser wants a gesture on each page
+    page.click("h1")  # in case the browser requires a user gesture on each page
     page.wait_for_selector("#sound:has-text('Sound is on')")
     return page
 
@@ -79,9 +79,9 @@ def test_history_csv_is_in_the_plants_zone_before_any_page_was_opened(console: C
     token = log_in(console.url, "vera", PASSWORD)
 
     def rows() -> list[bytes]:
-        said = ask(console.url, "GET", "api/v1/history.csv?tag=oven/sp&from=-1m", token=token)
-        assert said.code == 200, said
-        return said.body.splitlines()[1:]
+        response = ask(console.url, "GET", "api/v1/history.csv?tag=oven/sp&from=-1m", token=token)
+        assert response.code == 200, response
+        return response.body.splitlines()[1:]
 
     assert b"+05:30," in until(rows, "a recorded value")[0]
 
@@ -96,7 +96,7 @@ def test_the_horn_sounds_and_repeats_in_a_background_tab(
     assert page.title().startswith("(1) Tags")
 
 
-def test_a_low_tone_says_that_the_session_has_ended(open_page: Callable[..., Any], console: Console) -> None:
+def test_low_tone_signals_end_of_session(open_page: Callable[..., Any], console: Console) -> None:
     page = with_sound(open_page, "tags")
     page.clock.install()
     page.reload()
@@ -117,7 +117,8 @@ def test_the_dialog_confirms_the_rounded_value(open_page: Callable[..., Any], pl
     previews: list[Any] = []
     page.route("**/preview?*", lambda route, _request: previews.append(route))
     page.fill("#write [name=value]", "12.4")
-    page.keyboard.press("Enter")  # before the step is known: this confirms 12.4, so nothing may be written
+    # the step is not known yet, so this confirms 12.4 and must not write anything
+    page.keyboard.press("Enter")
     until(lambda: page.evaluate("1") and previews, "the request for a preview")
     previews[0].continue_()
     page.wait_for_selector("#write button.main:text-is('Set to 12.5'):enabled")
@@ -140,6 +141,5 @@ def test_the_dialog_shows_the_exact_value_and_limits(open_page: Callable[..., An
     page.wait_for_selector("#people td:has-text('12.4 bar')")
     page.goto("tags/oven/big")
     assert "Allowed: 1000001 to 1234567" in page.text_content("#write")
-    assert (
-        b"is above 1234567," in console.client("otto")("POST", "commands/oven/big", {"value": 1234568}).body
-    )
+    response = console.client("otto")("POST", "commands/oven/big", {"value": 1234568})
+    assert response.json["reason"].endswith("is above the maximum of 1234567")

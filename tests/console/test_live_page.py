@@ -1,4 +1,4 @@
-"""Pages in a real browser show what the plant says, and never an old value as a live one."""
+"""Pages in a real browser show the plant's current values, and never show a stale value as live."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-def test_values_move_by_themselves(open_page: Callable[..., Any]) -> None:
+def test_values_update_automatically(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags")
     value = page.locator("[data-name='oven/count']").locator(".value")
     before = int(value.text_content())
@@ -34,7 +34,7 @@ def test_values_move_by_themselves(open_page: Callable[..., Any]) -> None:
     assert not page.locator("#not-live").is_visible()
 
 
-def test_a_frozen_console_looks_dead_within_four_seconds_and_catches_up(
+def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     open_page: Callable[..., Any], console: Console
 ) -> None:
     page = open_page("vera", "tags")
@@ -50,9 +50,9 @@ def test_a_frozen_console_looks_dead_within_four_seconds_and_catches_up(
 
 
 @pytest.mark.long
-def test_numbers_are_as_fine_as_their_deadband(open_page: Callable[..., Any], plant: Plant) -> None:
+def test_displayed_precision_follows_deadband(open_page: Callable[..., Any], plant: Plant) -> None:
     page = open_page("vera", "tags?find=temperature", java_script_enabled=False)
-    assert page.inner_text("[data-name='oven/temperature'] .value") == "21.5"  # the sensor says 21.46
+    assert page.inner_text("[data-name='oven/temperature'] .value") == "21.5"  # the sensor reads 21.46
     page = open_page("vera", "tags?find=temperature")
     set_temperature(plant, 22.04)
     try:
@@ -64,23 +64,23 @@ def test_numbers_are_as_fine_as_their_deadband(open_page: Callable[..., Any], pl
 
 
 @pytest.mark.long
-def test_times_are_of_the_plant_of_the_browser_or_utc(open_page: Callable[..., Any]) -> None:
+def test_times_are_shown_in_plant_browser_or_utc_zone(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "you", timezone_id="Asia/Tokyo")
-    begun = page.locator("td[data-label=since] time").first
+    since = page.locator("td[data-label=since] time").first
     moments = set()
     for zone, offset in (("plant", OFFSET), ("browser", "+09:00"), ("utc", "+00:00")):
         if zone != "plant":
             with page.expect_navigation():
                 page.select_option("#zone", zone)
         page.wait_for_selector(f"#clock:has-text('{offset}')", timeout=patience(10) * 1000)
-        text = begun.inner_text()
+        text = since.inner_text()
         assert text.endswith(offset)
         moments.add(datetime.fromisoformat(text).timestamp())
     assert len(moments) == 1, "the same moment in three zones"
 
 
 @pytest.mark.long
-def test_names_may_be_long_or_run_from_right_to_left(open_page: Callable[..., Any]) -> None:
+def test_long_and_right_to_left_names_fit_page(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags?find=oven", viewport={"width": 390, "height": 800})
     wide = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
     assert page.evaluate(wide) == 0

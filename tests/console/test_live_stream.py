@@ -1,4 +1,4 @@
-"""The live stream: who gets it, who does not, and what a slow browser hears."""
+"""The live stream: access control, and what a slow browser receives."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def test_a_slow_browser_gets_the_newest_value_and_no_old_ones(tmp_path: Path, co
         gateway.meet(app)
         tab = Tab(app, **VERA)
         tab.say({"catalogue": 7, "tags": [0], "confirms": confirms})
-        tab.is_slow = not confirms  # its line takes nothing more; one that confirms says nothing
+        tab.is_slow = not confirms  # the connection stalls, or a confirming tab stops confirming
         await settle()
         for value in range(2, 50):
             gateway.change(value)
@@ -37,7 +37,7 @@ def test_a_slow_browser_gets_the_newest_value_and_no_old_ones(tmp_path: Path, co
     run(main())
 
 
-def test_the_gateway_tells_values_only_while_somebody_looks_and_some_minutes_longer(tmp_path: Path) -> None:
+def test_gateway_sends_values_only_while_subscribed_plus_grace_period(tmp_path: Path) -> None:
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway()
         gateway.meet(app)
@@ -65,21 +65,21 @@ def test_the_gateway_tells_values_only_while_somebody_looks_and_some_minutes_lon
 
 
 @pytest.mark.parametrize("path", ["/live", "/api/v1/live"])
-def test_a_page_of_another_site_hears_nothing(tmp_path: Path, path: str) -> None:
+def test_cross_site_and_anonymous_clients_receive_nothing(tmp_path: Path, path: str) -> None:
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway()
         gateway.meet(app)
-        own = Tab(app, path, **VERA, origin="http://gw1")
+        same_site = Tab(app, path, **VERA, origin="http://gw1")
         others = [
             Tab(app, path, **VERA, origin="http://evil.example"),
             Tab(app, path, **VERA, sec_fetch_site="cross-site"),
-            Tab(app, path),  # nobody is logged in
+            Tab(app, path),  # not logged in
         ]
-        for tab in (own, *others):
+        for tab in (same_site, *others):
             tab.say({"catalogue": 7})
         await settle(40)
-        assert values_of(own.heard) == [1]
+        assert values_of(same_site.heard) == [1]
         assert [(tab.closed, tab.heard) for tab in others] == [(1008, [])] * 3
-        await own.close()
+        await same_site.close()
 
     run(main())

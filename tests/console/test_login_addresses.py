@@ -1,4 +1,4 @@
-"""Who has to log in first comes back to the page that was wanted, and to no other site."""
+"""After logging in, the user returns to the requested page, and never to another site."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def redirected(path: str, query: str = "", **headers: str) -> tuple[int, str]:
         ("/tags/فرن/x", "", "tags/%D9%81%D8%B1%D9%86/x"),
     ],
 )
-def test_it_comes_back_below_any_prefix(path: str, query: str, page: str) -> None:
+def test_login_returns_to_requested_page_under_any_prefix(path: str, query: str, page: str) -> None:
     code, location = redirected(path, query)
     login = urlsplit(urljoin(CONSOLE + path.lstrip("/").replace("?", "").replace("#", ""), location))
     assert (code, login.path) == (303, "/plant/login")
@@ -48,10 +48,10 @@ def test_it_comes_back_below_any_prefix(path: str, query: str, page: str) -> Non
         "javascript:alert(1)",
     ],
 )
-def test_it_leads_to_no_other_site(to: str) -> None:
+def test_login_never_redirects_to_another_site(to: str) -> None:
     back = RedirectResponse("./" + _inside(to)).headers["location"]
     assert urljoin(f"{CONSOLE}login", back).startswith(CONSOLE)
 
 
-def test_a_part_of_a_page_is_no_login_page() -> None:
+def test_page_fragment_request_gets_401_instead_of_redirect() -> None:
     assert redirected("/tags", hx_request="true") == (401, "")

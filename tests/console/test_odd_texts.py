@@ -1,4 +1,4 @@
-"""Whatever people call their tags is text: in pages, addresses and answers."""
+"""Any tag name is treated as plain text in pages, URLs and responses."""
 
 from __future__ import annotations
 
@@ -17,35 +17,35 @@ TEXTS = (
     "<script>alert(1)",
     "\" onmouseover=alert(1) x='",
     "{{ 7 * 7 }}",
-    "درجة الحرارة\u202e",  # from right to left, and a character that turns what follows
+    "درجة الحرارة\u202e",  # right-to-left text and a right-to-left override character
     "x" * 300,
     "a&b?c=d#e %2e%2e",
 )
 
 
-def said(ask: Ask) -> Answer:
-    """What a tag's page wants to know."""
+def said(request: Ask) -> Answer:
+    """Respond to the requests that a tag's page makes."""
     return 200, {
         "/alarms": {"alarms": []},
         "/interventions": {"interventions": []},
         "/changes": {"changes": []},
         "/explain": {"steps": []},
-    }.get(ask.path, {})
+    }.get(request.path, {})
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=range(len(TEXTS)))
-def test_a_name_is_shown_as_it_is_and_leads_to_its_page(tmp_path: Path, text: str) -> None:
+def test_name_is_shown_verbatim_and_links_to_its_page(tmp_path: Path, text: str) -> None:
     async def main() -> None:
         app = console(tmp_path)
         tag = TagInfo(name=text, unit=text, description=text, labels={"1": text}, type="int")
         Gateway(said, tags=(tag,)).meet(app)
-        found = (await ask(app, "GET", f"/api/v1/tags?find={quote(text)}", **VERA)).json
-        assert [(one["name"], one["unit"], one["text"]) for one in found["tags"]] == [
+        result = (await ask(app, "GET", f"/api/v1/tags?find={quote(text)}", **VERA)).json
+        assert [(row["name"], row["unit"], row["text"]) for row in result["tags"]] == [
             (f"oven/{text}", text, text)
         ]
-        place = quote(text, safe="")
-        assert (await ask(app, "GET", f"/api/v1/tags/oven/{place}", **VERA)).json["description"] == text
-        for path in ("/tags", f"/tags/oven/{place}", f"/trends?tag=oven/{place}"):
+        quoted = quote(text, safe="")
+        assert (await ask(app, "GET", f"/api/v1/tags/oven/{quoted}", **VERA)).json["description"] == text
+        for path in ("/tags", f"/tags/oven/{quoted}", f"/trends?tag=oven/{quoted}"):
             page = await ask(app, "GET", path, **VERA)
             assert page.code == 200, path
             body = page.body.decode()
@@ -57,7 +57,7 @@ def test_a_name_is_shown_as_it_is_and_leads_to_its_page(tmp_path: Path, text: st
 
 
 @pytest.mark.parametrize("text", [*TEXTS, "</script>", "100 %41"], ids=range(len(TEXTS) + 2))
-def test_a_name_in_an_address_reaches_the_gateway_as_it_is(tmp_path: Path, text: str) -> None:
+def test_name_in_url_reaches_gateway_unchanged(tmp_path: Path, text: str) -> None:
     async def main() -> None:
         app, gateway = console(tmp_path), Gateway()
         gateway.meet(app)

@@ -1,4 +1,4 @@
-"""Logging in at a provider of OpenID Connect that was not written here."""
+"""Logging in through a third-party OpenID Connect provider."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.patience import patience
 from tests.peers import require
 from tests.system.plant import Plant
 
-pytestmark = [pytest.mark.interop, pytest.mark.filterwarnings("ignore")]  # those of the provider
+pytestmark = [pytest.mark.interop, pytest.mark.filterwarnings("ignore")]  # the provider's warnings
 
 
 @pytest.fixture(scope="module")
@@ -49,14 +49,14 @@ def console(plant: Plant, provider: str, tmp_path_factory: pytest.TempPathFactor
             },
         }
 
-    made = start_site(folder, plant, change)
-    yield made
-    made.kill()
-    made.gateway.kill()
+    site = start_site(folder, plant, change)
+    yield site
+    site.kill()
+    site.gateway.kill()
 
 
 class Browser:
-    """Follows where it is sent, and keeps cookies."""
+    """An HTTP client that follows redirects and stores cookies."""
 
     def __init__(self, console: Console) -> None:
         self.url = console.url.replace("127.0.0.1", "localhost")
@@ -64,7 +64,7 @@ class Browser:
         self._open = urllib.request.build_opener(cookies).open
 
     def load(self, url: str, form: dict[str, str] | None = None) -> tuple[str, str]:
-        """Where it ends, and what is there."""
+        """Return the final URL and the response body."""
         body = None if form is None else urllib.parse.urlencode(form).encode()
         try:
             with self._open(url, body, timeout=patience(20)) as reply:
@@ -74,10 +74,10 @@ class Browser:
                 return error.url, error.read().decode()
 
     def log_in(self, name: str) -> str:
-        """At the provider; the page that comes of it."""
-        there, _ = self.load(f"{self.url}/openid-login")
-        assert "/oauth2/authorize" in there
-        return self.load(there, {"sub": name})[1]
+        """Log in at the provider and return the resulting page."""
+        provider_url, _ = self.load(f"{self.url}/openid-login")
+        assert "/oauth2/authorize" in provider_url
+        return self.load(provider_url, {"sub": name})[1]
 
 
 def admit(provider: str, name: str, groups: list[str]) -> None:
@@ -89,7 +89,7 @@ def admit(provider: str, name: str, groups: list[str]) -> None:
     urllib.request.urlopen(request, timeout=patience(10)).close()
 
 
-def test_whoever_is_in_a_group_comes_in_with_its_role(console: Console, provider: str) -> None:
+def test_group_member_logs_in_with_role_of_group(console: Console, provider: str) -> None:
     assert "Log in with the plant" in Browser(console).load(f"{console.url}/login")[1]
     admit(provider, "olga", ["shift", "ot", "football"])
     browser = Browser(console)
@@ -102,11 +102,11 @@ def test_whoever_is_in_a_group_comes_in_with_its_role(console: Console, provider
     assert json.loads(browser.load(f"{browser.url}/api/v1/session")[1])["role"] == "operator"
 
 
-def test_others_stay_outside_and_are_told_why(console: Console, provider: str) -> None:
+def test_other_logins_are_rejected_with_reason(console: Console, provider: str) -> None:
     admit(provider, "paul", ["football"])
-    assert "paul is in no group that may come in here" in Browser(console).log_in("paul")
-    admit(provider, "anna", ["shift"])  # who has a password here, and is somebody else
-    assert "anna is a user of this gateway already" in Browser(console).log_in("anna")
-    stranger = Browser(console)
-    _, page = stranger.load(f"{stranger.url}/openid-return?code=1&state=2")
-    assert "begun in another browser" in page
+    assert "paul is not in any group that may log in" in Browser(console).log_in("paul")
+    admit(provider, "anna", ["shift"])  # a different person with the name of a local user
+    assert "anna is already a local user of this gateway" in Browser(console).log_in("anna")
+    other_browser = Browser(console)
+    _, page = other_browser.load(f"{other_browser.url}/openid-return?code=1&state=2")
+    assert "started in another browser" in page

@@ -1,4 +1,4 @@
-"""What an operator does in a browser: find a tag, look at its past, set it, and see what came of it."""
+"""Operator tasks in a browser: find a tag, view its history, set it and see the outcome."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def console(whole_site: Console) -> Console:
 
 
 def set_to(page: Any, text: str) -> None:
-    """In the dialog, with the keyboard alone."""
+    """Open the write dialog and type `text`, using only the keyboard."""
     page.press("[data-opens=write]", "Enter")
     page.keyboard.type(text)
 
@@ -46,7 +46,7 @@ def test_a_set_point_is_confirmed_in_a_dialog_and_verified(
     assert "hr:100 of unit 1" in page.inner_text("#way")
 
 
-def test_what_the_device_refuses_is_said_in_the_dialog(open_page: Callable[..., Any], plant: Plant) -> None:
+def test_dialog_shows_rejection_by_device(open_page: Callable[..., Any], plant: Plant) -> None:
     page = open_page("otto", "tags/oven/door")
     page.wait_for_selector("#now.good")
     plant.refuses_writes = True
@@ -60,7 +60,7 @@ def test_what_the_device_refuses_is_said_in_the_dialog(open_page: Callable[..., 
 
 
 @pytest.mark.long
-def test_the_dialog_says_that_somebody_else_was_quicker(
+def test_dialog_reports_concurrent_write_by_another_user(
     open_page: Callable[..., Any], console: Console
 ) -> None:
     page = open_page("otto", "tags/oven/sp")
@@ -72,7 +72,7 @@ def test_the_dialog_says_that_somebody_else_was_quicker(
 
 
 @pytest.mark.long
-def test_the_filter_stands_in_the_address_and_names_are_no_markup(open_page: Callable[..., Any]) -> None:
+def test_filter_is_kept_in_url_and_names_are_escaped(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags")
     page.fill("[name=find]", "evil")
     page.wait_for_url(re.compile("find=evil"), timeout=WITHIN_MS)
@@ -86,12 +86,12 @@ def test_the_filter_stands_in_the_address_and_names_are_no_markup(open_page: Cal
     assert page.evaluate(width) == 0
     page.click("[data-name='oven/odd'] a")
     page.wait_for_selector("#now.good", timeout=WITHIN_MS)
-    assert page.locator("[data-opens], dialog").count() == 0  # a viewer has nothing to write with
+    assert page.locator("[data-opens], dialog").count() == 0  # a viewer has no write controls
     assert page.evaluate(width) == 0
 
 
 @pytest.mark.long
-def test_what_is_typed_survives_another_configuration(
+def test_typed_input_survives_configuration_change(
     open_page: Callable[..., Any], console: Console, plant: Plant
 ) -> None:
     page = open_page("otto", "tags/oven/sp")
@@ -104,7 +104,7 @@ def test_what_is_typed_survives_another_configuration(
     try:
         page.wait_for_selector("#not-live:has-text('configuration has changed')", timeout=WITHIN_MS)
         assert page.input_value("#write [name=value]") == "42"
-        plant.setpoints[1, 100] = 55  # its number in the list of tags is another one now
+        plant.setpoints[1, 100] = 55  # the tag now has a different number in the tag list
         page.wait_for_selector("#now .value:text-is('55')", timeout=WITHIN_MS)
     finally:
         file.write_text(before)
@@ -112,13 +112,13 @@ def test_what_is_typed_survives_another_configuration(
 
 
 @pytest.mark.long
-def test_a_clock_that_is_set_back_is_said_and_the_page_goes_on(open_page: Callable[..., Any]) -> None:
+def test_clock_set_back_is_reported_and_page_stays_live(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "")
 
     def connected(browser: Any) -> None:
-        times: list[int] = []  # of this connection: a page that loads itself anew begins anew too
+        times: list[int] = []  # per connection, so that a page reload starts the count again
 
-        def told(text: str) -> None:
+        def forward(text: str) -> None:
             message = msgspec.json.decode(text)
             if "t" in message:
                 times.append(message["t"])
@@ -126,7 +126,7 @@ def test_a_clock_that_is_set_back_is_said_and_the_page_goes_on(open_page: Callab
             browser.send(msgspec.json.encode(message).decode())
 
         server = browser.connect_to_server()
-        server.on_message(told)
+        server.on_message(forward)
 
     page.route_web_socket(re.compile("/live$"), connected)
     page.goto(page.url.removesuffix("/") + "/tags")

@@ -45,7 +45,7 @@ def component(kind: str, name: str, state: Any, **more: Any) -> Any:
 
 def page_text(folder: Path, path: str = "/", *, alarms: Any = (), warnings: Any = (), **status: Any) -> str:
     """Return the text of a page's main part."""
-    answers = {
+    responses = {
         "/status": STATUS | status,
         "/machine": MACHINE,
         "/alarms": {"alarms": alarms, "flood": False},
@@ -54,10 +54,10 @@ def page_text(folder: Path, path: str = "/", *, alarms: Any = (), warnings: Any 
 
     async def load() -> str:
         app = console(folder)
-        Gateway(lambda asked: (200, answers[asked.path])).meet(app)
-        said = await ask(app, "GET", path, authorization="Bearer of-vera")
-        assert said.code == 200
-        return said.body.decode()
+        Gateway(lambda request: (200, responses[request.path])).meet(app)
+        response = await ask(app, "GET", path, authorization="Bearer of-vera")
+        assert response.code == 200
+        return response.body.decode()
 
     main = asyncio.run(load()).partition('tabindex="-1">')[2]
     return " ".join(re.sub(r"<[^>]*>", " ", main).split())
@@ -77,7 +77,7 @@ def alarm(name: str, state: str, **more: Any) -> dict[str, Any]:
         ({"points": NO_TAGS, "components": [component("source", "ward", "ok")]}, "Everything works."),
         ({"components": [component("link", "plc", "starting")]}, "Starting: link plc."),
         ({"components": [component("index", "labels", "down")]}, "Down: index labels."),
-        ({"services": {"alarms": {"active": 0, "unacknowledged": 2}}}, "2 alarms are not acknowledged."),
+        ({"services": {"alarms": {"active": 0, "unacknowledged": 2}}}, "2 alarms are unacknowledged."),
         ({"warnings": [WARNING]}, f"Notifications need attention. Notifications: {WARNING}"),
     ],
 )

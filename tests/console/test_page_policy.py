@@ -1,4 +1,4 @@
-"""What browsers may load for a page: nothing from elsewhere, and no script or style that stands in it."""
+"""The content security policy of pages allows no external resources and no inline scripts or styles."""
 
 from __future__ import annotations
 
@@ -14,20 +14,22 @@ ANNA = {"cookie": "gateway-session=of-anna"}
 
 
 def policy(folder: Path, path: str) -> tuple[dict[str, str], str]:
-    """By kind of content, and the page."""
+    """Return the policy's sources by directive, and the page."""
 
     async def main() -> tuple[dict[str, str], str]:
         app, gateway = console(folder), Gateway()
         gateway.meet(app)
-        said = await ask(app, "GET", path, **ANNA)
-        rules = dict(rule.split(maxsplit=1) for rule in said.headers["content-security-policy"].split("; "))
-        return rules, said.body.decode()
+        response = await ask(app, "GET", path, **ANNA)
+        rules = dict(
+            rule.split(maxsplit=1) for rule in response.headers["content-security-policy"].split("; ")
+        )
+        return rules, response.body.decode()
 
     return run(main())
 
 
 @pytest.mark.parametrize("path", ["/login", "/tags", "/no-such-page", "/configuration", "/api/v1/status"])
-def test_nothing_comes_from_elsewhere_or_stands_in_the_page(tmp_path: Path, path: str) -> None:
+def test_policy_forbids_external_and_inline_content(tmp_path: Path, path: str) -> None:
     rules, _ = policy(tmp_path, path)
     assert rules["default-src"] == rules["frame-ancestors"] == rules["base-uri"] == "'none'"
     assert rules["script-src"] == rules["connect-src"] == rules["form-action"] == "'self'"
@@ -36,7 +38,7 @@ def test_nothing_comes_from_elsewhere_or_stands_in_the_page(tmp_path: Path, path
     )
 
 
-def test_only_the_editor_makes_styles_and_each_time_with_another_nonce(tmp_path: Path) -> None:
+def test_only_editor_gets_style_nonce_and_it_changes_each_time(tmp_path: Path) -> None:
     seen = set()
     for _ in range(2):
         rules, page = policy(tmp_path, "/configuration")

@@ -1,4 +1,4 @@
-"""Who may come in, in a real browser and over the API, against a real gateway."""
+"""Users, logins and sessions, in a real browser and through the API, against a real gateway."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ pytestmark = pytest.mark.interop
 
 @pytest.fixture
 def users(console: Console) -> Iterator[UserStore]:
-    """As `gateway user` changes them, which holds at once; afterwards all are as before."""
+    """The user store, whose changes apply immediately as with `gateway user`.
+
+    It is restored after the test.
+    """
     store = UserStore(console.gateway.state)
     before = store.path.read_bytes()
     yield store
@@ -36,7 +39,7 @@ def audited(console: Console, stem: str = "access") -> list[dict[str, Any]]:
     return [json.loads(line) for file in files for line in file.read_text().splitlines()]
 
 
-def test_the_first_administrator_comes_in_with_the_code_of_the_machine(
+def test_first_administrator_is_created_with_setup_code(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
     users.remove("anna")
@@ -57,18 +60,18 @@ def test_the_first_administrator_comes_in_with_the_code_of_the_machine(
         page.click("button.main")
 
     fill("AAAA-AAAA")
-    assert "code is wrong" in page.locator("[role=alert]").text_content()
+    assert "code is invalid" in page.locator("[role=alert]").text_content()
     fill(printed.split()[0].replace("-", " ").lower())
     page.wait_for_selector("#clock")
-    assert page.url.endswith("/tags?find=oven")  # where somebody wanted to go
+    assert page.url.endswith("/tags?find=oven")  # the page that was originally requested
     assert users.accounts()["anna"].role is Role.ADMINISTRATOR
-    again = {"code": printed.split()[0], "name": "eve", "password": PASSWORD}
-    assert ask(console.url, "POST", "api/v1/first-administrator", again).code == 409
+    second_attempt = {"code": printed.split()[0], "name": "eve", "password": PASSWORD}
+    assert ask(console.url, "POST", "api/v1/first-administrator", second_attempt).code == 409
     assert any(line["did"] == "first-administrator" for line in audited(console))
 
 
 @pytest.mark.long
-def test_a_wrong_password_is_said_and_a_new_one_from_the_machine_helps(
+def test_wrong_password_is_reported_and_can_be_reset_from_cli(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
     page = open_page()
@@ -86,21 +89,19 @@ def test_a_wrong_password_is_said_and_a_new_one_from_the_machine_helps(
                 cwd=ROOT,
             )
     page.wait_for_selector("#clock")
-    refused = [line for line in audited(console, "access-refused") if line["by"] == "vera"]
-    assert refused[-1]["why_not"] == "the name or the password is wrong"
-    assert refused[-1]["peer"] == "127.0.0.1"
+    rejected = [line for line in audited(console, "access-refused") if line["by"] == "vera"]
+    assert rejected[-1]["why_not"] == "invalid user name or password"
+    assert rejected[-1]["peer"] == "127.0.0.1"
 
 
 @pytest.mark.long
-def test_a_locked_page_goes_on_where_it_was_with_what_was_typed(
-    open_page: Callable[..., Any], console: Console
-) -> None:
+def test_unlocked_page_keeps_typed_input(open_page: Callable[..., Any], console: Console) -> None:
     page = open_page("vera", "you")
     page.fill("[name=new]", "half typed")
     ending = log_in(console.url, "anna", PASSWORD)
-    for one in ask(console.url, "GET", "api/v1/sessions?all=true", token=ending).json:
-        if one["user"] == "vera":
-            assert ask(console.url, "DELETE", f"api/v1/sessions/{one['id']}", token=ending).code == 204
+    for session in ask(console.url, "GET", "api/v1/sessions?all=true", token=ending).json:
+        if session["user"] == "vera":
+            assert ask(console.url, "DELETE", f"api/v1/sessions/{session['id']}", token=ending).code == 204
     dialog = page.locator("dialog.locked")
     dialog.wait_for(timeout=patience(15) * 1000)
     dialog.locator("[name=password]").fill("wrong one")
@@ -111,14 +112,14 @@ def test_a_locked_page_goes_on_where_it_was_with_what_was_typed(
     page.wait_for_selector("dialog.locked", state="detached")
     page.wait_for_selector("body:not(.not-live)", timeout=patience(15) * 1000)
     assert page.input_value("[name=new]") == "half typed"
-    page.fill("[name=old]", "not mine")  # and it may change things again
+    page.fill("[name=old]", "not mine")  # the page can make changes again
     page.fill("[data-same=new]", "half typed")
     page.click("form[data-does] button.main")
-    page.wait_for_selector("text=The old password is wrong")
+    page.wait_for_selector("text=The current password is incorrect")
 
 
 @pytest.mark.long
-def test_an_administrator_adds_people_and_a_display_that_only_looks(
+def test_administrator_adds_user_and_view_only_display(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
     page = open_page("anna", "users")
@@ -152,52 +153,54 @@ def test_an_administrator_adds_people_and_a_display_that_only_looks(
     assert ask(console.url, "GET", "api/v1/status", token=token).code == 401
 
 
-def test_a_new_password_ends_the_other_sessions_and_a_new_role_holds_within_seconds(
+def test_new_password_ends_other_sessions_and_role_change_applies_quickly(
     console: Console, users: UserStore
 ) -> None:
-    here, elsewhere = (log_in(console.url, "otto", PASSWORD) for _ in range(2))
+    current, elsewhere = (log_in(console.url, "otto", PASSWORD) for _ in range(2))
     change = {"old": PASSWORD, "new": "another one"}
-    assert ask(console.url, "POST", "api/v1/session/password", change, token=here).code == 204
-    assert ask(console.url, "GET", "api/v1/session", token=here).json["name"] == "otto"
+    assert ask(console.url, "POST", "api/v1/session/password", change, token=current).code == 204
+    assert ask(console.url, "GET", "api/v1/session", token=current).json["name"] == "otto"
     assert ask(console.url, "GET", "api/v1/session", token=elsewhere).code == 401
     users.set_role("otto", Role.VIEWER)
     until(
-        lambda: ask(console.url, "GET", "api/v1/session", token=here).json["role"] == "viewer",
+        lambda: ask(console.url, "GET", "api/v1/session", token=current).json["role"] == "viewer",
         "the new role",
     )
     users.remove("otto")
-    until(lambda: ask(console.url, "GET", "api/v1/session", token=here).code == 401, "the end of its session")
+    until(
+        lambda: ask(console.url, "GET", "api/v1/session", token=current).code == 401, "the end of its session"
+    )
 
 
-def test_the_audit_says_who_came_in_and_who_did_not(console: Console) -> None:
+def test_audit_records_successful_and_failed_logins(console: Console) -> None:
     ask(console.url, "POST", "api/v1/session", {"name": "erik", "password": "wrong"})
     token = log_in(console.url, "erik", PASSWORD)
     deeds = ask(console.url, "GET", "api/v1/audit?find=erik", token=token).json["deeds"]
-    came, refused = deeds[:2]
-    assert (came["by"], came["did"]) == ("erik from 127.0.0.1", "log-in")
-    assert (refused["by"], refused["why"]) == ("erik from 127.0.0.1", "the name or the password is wrong")
+    succeeded, failed = deeds[:2]
+    assert (succeeded["by"], succeeded["did"]) == ("erik from 127.0.0.1", "log-in")
+    assert (failed["by"], failed["why"]) == ("erik from 127.0.0.1", "invalid user name or password")
 
 
-def test_commands_below_the_role_of_a_tag_are_refused(console: Console) -> None:
-    refused = ask(
+def test_command_is_rejected_if_role_is_below_that_of_tag(console: Console) -> None:
+    rejected = ask(
         console.url,
         "POST",
         "api/v1/commands/oven/r2",
         {"value": 1},
         token=log_in(console.url, "otto", PASSWORD),
     )
-    assert refused.code == 403
-    assert refused.json["detail"] == "oven/r2: found the role operator, expected engineer or above"
+    assert rejected.code == 403
+    assert rejected.json["detail"] == "oven/r2: found the role operator, expected engineer or above"
     token = log_in(console.url, "erik", PASSWORD)
     assert ask(console.url, "POST", "api/v1/commands/oven/r2", {"value": 1}, token=token).code == 200
     vera = log_in(console.url, "vera", PASSWORD)
-    for tag, code in (("sp", 403), ("r3", 200)):  # as the visitor of the demo, who may try its set-point
+    for tag, code in (("sp", 403), ("r3", 200)):  # like the demo's visitor, who may write its set-point
         assert ask(console.url, "POST", f"api/v1/commands/oven/{tag}", {"value": 1}, token=vera).code == code
     page = ask(console.url, "GET", "tags/oven/r3", Cookie=f"gateway-session={vera}").body.decode()
     assert (page.count('data-opens="write"'), page.count('data-opens="hold"')) == (1, 0)
 
 
-def test_sessions_and_tokens_survive_a_restart_and_one_without_input_is_locked(
+def test_sessions_and_tokens_survive_restart_and_idle_session_is_locked(
     open_page: Callable[..., Any], console: Console
 ) -> None:
     page = open_page("vera", "you")
@@ -207,16 +210,16 @@ def test_sessions_and_tokens_survive_a_restart_and_one_without_input_is_locked(
     console.kill()
     console.gateway.stop()
     file = console.gateway.state / SESSIONS
-    kept = json.loads(file.read_text())
-    for one in kept["sessions"]:
-        if one["session"]["user"] == "vera":  # half an hour later
-            one["session"]["used_monotonic_ns"] += 31 * 60_000_000_000
-    file.write_text(json.dumps(kept))
+    stored = json.loads(file.read_text())
+    for session in stored["sessions"]:
+        if session["session"]["user"] == "vera":  # half an hour later
+            session["session"]["used_monotonic_ns"] += 31 * 60_000_000_000
+    file.write_text(json.dumps(stored))
     console.gateway.start()
     console.start()
     assert ask(console.url, "GET", "api/v1/session", token=secret).json["name"] == "anna"
     tokens = ask(console.url, "GET", "api/v1/tokens", token=secret).json
-    assert [(one["name"], one["used_from"]) for one in tokens] == [("report", "127.0.0.1")]
+    assert [(entry["name"], entry["used_from"]) for entry in tokens] == [("report", "127.0.0.1")]
     assert ask(console.url, "GET", "api/v1/status", token=token).code == 200
     dialog = page.locator("dialog.locked", has_text="This session is locked")
     dialog.locator("[name=password]").fill(PASSWORD, timeout=patience(15) * 1000)
@@ -224,30 +227,32 @@ def test_sessions_and_tokens_survive_a_restart_and_one_without_input_is_locked(
     dialog.wait_for(state="detached", timeout=patience(15) * 1000)
 
 
-def test_bad_input_is_answered_with_what_is_wrong(console: Console) -> None:
+def test_bad_input_returns_problem_details(console: Console) -> None:
     secret = log_in(console.url, "anna", PASSWORD)
-    for method, path, content, code, word in (
+    for method, path, content, code, expected in (
         ("POST", "users", {"name": "eve", "role": "boss", "password": PASSWORD}, 400, "role"),
         ("POST", "users", {"name": "eve", "role": "viewer", "password": "short"}, 400, "5 characters"),
         ("POST", "users", {"name": "a\nb", "role": "viewer", "password": PASSWORD}, 400, "as a name"),
-        ("POST", "users", {"name": "vera", "role": "viewer", "password": PASSWORD}, 409, "there already"),
+        ("POST", "users", {"name": "vera", "role": "viewer", "password": PASSWORD}, 409, "already exists"),
         ("PATCH", "users/nobody", {"role": "viewer"}, 404, "no user"),
-        ("PATCH", "users/anna", {"role": "viewer"}, 409, "nobody could administer"),
-        ("DELETE", "users/anna", None, 409, "nobody could administer"),
-        ("POST", "tokens", {"name": "x", "role": "engineer", "opens_pages": True}, 400, "only looks"),
+        ("PATCH", "users/anna", {"role": "viewer"}, 409, "without an administrator"),
+        ("DELETE", "users/anna", None, 409, "without an administrator"),
+        ("POST", "tokens", {"name": "x", "role": "engineer", "opens_pages": True}, 400, "is read-only"),
         ("POST", "tokens", {"name": "x", "days": 0}, 400, "days"),
         ("POST", "session", {"name": "anna"}, 400, "password"),
         ("POST", "session", b"\xff\xfe", 400, ""),
         ("DELETE", "sessions/none", None, 404, "no session"),
     ):
-        said = ask(console.url, method, f"api/v1/{path}", content, token=secret)
-        assert (said.code, said.headers["content-type"]) == (code, "application/problem+json"), said
-        assert word in said.json["detail"], said
+        response = ask(console.url, method, f"api/v1/{path}", content, token=secret)
+        assert (response.code, response.headers["content-type"]) == (code, "application/problem+json"), (
+            response
+        )
+        assert expected in response.json["detail"], response
 
 
 @pytest.mark.long
-def test_below_a_path_of_nginx_people_come_in_and_values_too(console: Console, below: str) -> None:
-    """A browser has nine tabs there in `test_behind_nginx.py`, which takes longer."""
+def test_login_and_live_values_work_under_nginx_path_prefix(console: Console, below: str) -> None:
+    """`test_behind_nginx.py` has a slower test with nine browser tabs."""
     vera = ApiClient(Address(below.rstrip("/")), "vera")
     assert {cookie.path for cookie in vera.cookies} == {"/plant/gw1"}
     tags = vera("GET", "tags?find=oven/count").json
@@ -255,14 +260,14 @@ def test_below_a_path_of_nginx_people_come_in_and_values_too(console: Console, b
     origin = below.removesuffix("/plant/gw1/")
     with connect(
         f"{below.replace('http', 'ws')}live",
-        origin=origin,  # type: ignore[arg-type]  # a text of its own there
+        origin=origin,  # type: ignore[arg-type]  # websockets has its own string type for origins
         additional_headers={"Cookie": f"gateway-session={secret}"},
     ) as socket:
         socket.send(json.dumps({"catalogue": tags["catalogue"], "tags": [tags["tags"][0]["number"]]}))
         assert json.loads(socket.recv(patience(10)))["v"][1] >= tags["tags"][0]["value"]
 
 
-def test_changes_from_pages_of_other_sites_are_refused(console: Console) -> None:
+def test_cross_site_changes_are_rejected(console: Console) -> None:
     secret = log_in(console.url, "anna", PASSWORD)
     cookie = f"gateway-session={secret}"
     new = {"name": "eve", "role": "viewer", "password": PASSWORD}
@@ -275,17 +280,17 @@ def test_changes_from_pages_of_other_sites_are_refused(console: Console) -> None
 
 
 @pytest.mark.long
-def test_wrong_passwords_wait_and_known_browsers_do_not(console: Console, users: UserStore) -> None:
+def test_failed_logins_are_throttled_except_for_known_browsers(console: Console, users: UserStore) -> None:
     users.add("mary", Role.VIEWER, PASSWORD)
     right = {"name": "mary", "password": PASSWORD}
     device = ask(console.url, "POST", "api/v1/session", right).json["device"]
     codes = []
     for _ in range(12):
-        said = ask(console.url, "POST", "api/v1/session", {"name": "mary", "password": "wrong"})
-        codes.append(said.code)
+        response = ask(console.url, "POST", "api/v1/session", {"name": "mary", "password": "wrong"})
+        codes.append(response.code)
     assert codes[0] == 401
     assert codes[-1] == 429
-    assert 1 <= int(said.headers["retry-after"]) <= 60
+    assert 1 <= int(response.headers["retry-after"]) <= 60
     assert ask(console.url, "POST", "api/v1/session", right | {"device": device}).code == 200
-    refused = [line for line in audited(console, "access-refused") if line["by"] == "mary"]
-    assert "has to wait" in refused[-1]["why_not"]
+    rejected = [line for line in audited(console, "access-refused") if line["by"] == "mary"]
+    assert "blocked for" in rejected[-1]["why_not"]

@@ -1,4 +1,4 @@
-"""What people look at where something is wrong: connections, a silent device, the past."""
+"""Pages used for troubleshooting: connections, an unresponsive device and trends."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
-def test_the_overview_has_the_worst_first(open_page: Callable[..., Any], console: Console) -> None:
+def test_overview_lists_worst_first(open_page: Callable[..., Any], console: Console) -> None:
     vera = console.client("vera")
     until(
         lambda: vera("GET", "links").json["links"][0]["state"] == "up", "the link that works, the first one"
@@ -36,7 +36,7 @@ def test_the_overview_has_the_worst_first(open_page: Callable[..., Any], console
 
 
 @pytest.mark.long
-def test_engineers_see_what_passes_on_a_link_and_how_long_answers_take(open_page: Callable[..., Any]) -> None:
+def test_engineer_sees_link_traffic_and_response_times(open_page: Callable[..., Any]) -> None:
     page = open_page("erik", "links/plc")
     used = page.locator("#link dl div", has_text="Utilisation").locator("dd")
     assert re.fullmatch(r"\d+ %", used.inner_text())
@@ -44,7 +44,7 @@ def test_engineers_see_what_passes_on_a_link_and_how_long_answers_take(open_page
     before = requests.inner_text()
     page.click("#watch")
     sent = page.locator("#frames tr", has_text=re.compile(r"→\s*unit 1.*read.*register", re.IGNORECASE))
-    sent.first.wait_for(timeout=WITHIN_MS)  # others ask for coils
+    sent.first.wait_for(timeout=WITHIN_MS)  # other requests read coils
     page.locator("#frames tr", has_text="←").first.wait_for(timeout=WITHIN_MS)
     page.wait_for_selector(
         "#latency:text-matches('time: [0-9.]+ ms; the slowest of the last [0-9]+')", timeout=WITHIN_MS
@@ -58,7 +58,7 @@ def test_engineers_see_what_passes_on_a_link_and_how_long_answers_take(open_page
 
 
 @pytest.mark.long
-def test_a_silent_device_is_bad_on_every_page_until_it_is_read_again(
+def test_unresponsive_device_is_bad_on_every_page_until_read_again(
     open_page: Callable[..., Any], plant: Plant, console: Console
 ) -> None:
     otto = console.client("otto")
@@ -81,26 +81,26 @@ def test_a_silent_device_is_bad_on_every_page_until_it_is_read_again(
         page.wait_for_selector("#read.bad:has-text('oven: ')", timeout=WITHIN_MS)
     finally:
         plant.is_silent = False
-    page.click("button.read:enabled")  # else it would be asked only after a pause
+    page.click("button.read:enabled")  # otherwise the device would be polled only after a delay
     page.wait_for_selector("#read:has-text('oven responded in')", timeout=WITHIN_MS)
     tags.wait_for_selector("tr.good[data-name='oven/sp']", timeout=WITHIN_MS)
-    line = "[data-name='oven/count'] .line path"  # of the last minutes
+    line = "[data-name='oven/count'] .line path"  # the sparkline of the last few minutes
     tags.wait_for_selector(line, state="attached", timeout=WITHIN_MS)
 
-    found = otto("GET", "history?tag=oven/count&from=-1m&points=600").json
-    [series] = found["series"]
-    good = [place for place, low in enumerate(series["low"]) if low is not None]
+    history = otto("GET", "history?tag=oven/count&from=-1m&points=600").json
+    [series] = history["series"]
+    good = [index for index, low in enumerate(series["low"]) if low is not None]
     assert None in series["low"][good[0] : good[-1]], "a chart has a break"
-    assert all(series["low"][place] <= series["high"][place] for place in good)
-    assert found["step"] * len(series["low"]) >= found["to"] - found["from"]
+    assert all(series["low"][index] <= series["high"][index] for index in good)
+    assert history["step"] * len(series["low"]) >= history["to"] - history["from"]
     page.goto(f"{console.url}/trends?tag=oven/count&span=60000")
     seen = at_the_pointer(page, 0)
-    known = [place for place, text in enumerate(seen) if re.match(r"\d", text)]
-    assert "no good value" in seen[known[0] : known[-1]], seen
+    numeric = [index for index, text in enumerate(seen) if re.match(r"\d", text)]
+    assert "no good value" in seen[numeric[0] : numeric[-1]], seen
 
 
 def at_the_pointer(page: Any, tag: int) -> list[str]:
-    """What the legend says of a tag while the pointer goes over the chart."""
+    """Return the legend's texts for a tag as the cursor moves across the chart."""
     page.wait_for_selector("#trend:not([aria-busy]) .u-over", timeout=WITHIN_MS)
     box, seen = page.locator("#trend .u-over").bounding_box(), []
     for part in range(2, 100, 2):
@@ -110,16 +110,16 @@ def at_the_pointer(page: Any, tag: int) -> list[str]:
 
 
 @pytest.mark.long
-def test_a_trend_of_several_tags_is_zoomed_and_moved(open_page: Callable[..., Any]) -> None:
+def test_trend_of_several_tags_is_zoomed_and_panned(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "trends?tag=oven/count&tag=oven/temperature&span=600000")
     assert any(re.match(r"\d", text) for text in at_the_pointer(page, 0))
     assert "21.5" in at_the_pointer(page, 1)
 
     def after(act: Callable[[], object]) -> tuple[float, float | None]:
-        """Which time is in the address of the page: its length, and its end unless that is now."""
-        with page.expect_request(re.compile(r"/api/v1/history\?")) as asked:
+        """Call `act` and return the time range in the page's URL: its span, and its end or None for now."""
+        with page.expect_request(re.compile(r"/api/v1/history\?")) as request:
             act()
-        query = parse_qs(urlsplit(asked.value.url).query)
+        query = parse_qs(urlsplit(request.value.url).query)
         assert query["tag"] == ["oven/count", "oven/temperature"]
         address = parse_qs(urlsplit(page.url).query)
         return float(address["span"][0]), float(address["to"][0]) if "to" in address else None

@@ -1,4 +1,4 @@
-"""Who stands before the console is believed only where the configuration has its address."""
+"""A reverse proxy is trusted only if its address is configured."""
 
 from __future__ import annotations
 
@@ -17,14 +17,15 @@ PROXY = {"proxy_addresses": ("10.0.0.5", "10.1.0.0/24"), "proxy_user_header": "X
     [
         ("10.0.0.5", {"X-Remote-User": "anna"}, "anna"),
         ("10.1.0.77", {"X-Remote-User": "anna"}, "anna"),
-        ("10.0.0.6", {"X-Remote-User": "anna"}, ""),  # somebody else
-        ("127.0.0.1", {"X-Remote-User": "anna"}, ""),  # of this machine, and not in the configuration
-        ("10.0.0.6", {"X-Remote-User": "anna", "X-Forwarded-For": "10.0.0.5"}, ""),  # as if it came from it
+        ("10.0.0.6", {"X-Remote-User": "anna"}, ""),  # not the proxy
+        ("127.0.0.1", {"X-Remote-User": "anna"}, ""),  # local, but not configured
+        # claims to come from the proxy
+        ("10.0.0.6", {"X-Remote-User": "anna", "X-Forwarded-For": "10.0.0.5"}, ""),
         ("10.0.0.5", {"X-Forwarded-User": "anna"}, ""),  # another header
-        ("10.0.0.5", {"X-Remote-User": ["anna", "otto"]}, ""),  # one of them is the browser's own
+        ("10.0.0.5", {"X-Remote-User": ["anna", "otto"]}, ""),  # one of them was sent by the browser
     ],
 )
-def test_the_header_with_a_user_counts_from_the_configured_proxy_only(
+def test_user_header_is_accepted_only_from_configured_proxy(
     tmp_path: Path, peer: str, headers: dict[str, str | list[str]], user: str
 ) -> None:
     async def main() -> None:
@@ -32,7 +33,7 @@ def test_the_header_with_a_user_counts_from_the_configured_proxy_only(
         gateway.meet(app, **PROXY)
         await ask(app, "GET", "/api/v1/status", client=peer, **headers)
         assert gateway.asks
-        assert {one.proxy_user for one in gateway.asks} == {user}
+        assert {request.proxy_user for request in gateway.asks} == {user}
 
     run(main())
 
@@ -43,6 +44,6 @@ def test_the_audit_gets_the_address_of_the_browser_behind_a_proxy(tmp_path: Path
         gateway.meet(app, **PROXY)
         for peer in ("10.0.0.5", "127.0.0.1", "10.0.0.6"):
             await ask(app, "GET", "/api/v1/status", client=peer, X_Forwarded_For="1.2.3.4, 192.168.7.7")
-        assert [one.peer for one in gateway.asks] == ["192.168.7.7", "192.168.7.7", "10.0.0.6"]
+        assert [request.peer for request in gateway.asks] == ["192.168.7.7", "192.168.7.7", "10.0.0.6"]
 
     run(main())

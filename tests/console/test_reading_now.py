@@ -1,4 +1,4 @@
-"""*Read now* for devices that report by themselves or are seldom asked."""
+"""*Read now* for devices that send unsolicited updates or are rarely polled."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ class Devices:
         self._servers = AsyncExitStack()
         self.press: Machine = self.background.call(self._servers.enter_async_context(machine()))
         stack.callback(self.stop_press)
-        self.channel, there = stack.enter_context(slcan_wire())
-        words = ("simulate", "can", there, *SLCAN, "--canopen", "5")
-        self.drive = subprocess.Popen([sys.executable, "-m", "gateway.cli.main", *words])
+        self.channel, peer_channel = stack.enter_context(slcan_wire())
+        arguments = ("simulate", "can", peer_channel, *SLCAN, "--canopen", "5")
+        self.drive = subprocess.Popen([sys.executable, "-m", "gateway.cli.main", *arguments])
         stack.callback(self.stop_drive)
 
     def stop_press(self) -> None:
@@ -72,28 +72,28 @@ def otto(plant: Plant, devices: Devices, tmp_path_factory: pytest.TempPathFactor
     console.gateway.kill()
 
 
-def test_a_press_with_opc_ua_says_what_it_has_now(otto: ApiClient, devices: Devices) -> None:
+def test_opcua_device_is_read_on_demand(otto: ApiClient, devices: Devices) -> None:
     until(lambda: otto("GET", "tags/press/sp").json["value"] == 5, "the first value")
     devices.background.call(devices.press.node("Setpoint").write_value(6.0))
-    found = otto("POST", "devices/press/read").json
-    assert (found["outcome"], found["reason"]) == ("answered", "")
+    result = otto("POST", "devices/press/read").json
+    assert (result["outcome"], result["reason"]) == ("answered", "")
     until(lambda: otto("GET", "tags/press/sp").json["value"] == 6, "the new value")
 
 
-def test_a_canopen_drive_is_asked_for_its_objects(otto: ApiClient, devices: Devices) -> None:
+def test_canopen_device_is_read_on_demand(otto: ApiClient, devices: Devices) -> None:
     until(lambda: otto("GET", "tags/drive/status").json["value"] is not None, "the first value")
-    found = otto("POST", "devices/drive/read").json
-    assert (found["outcome"], found["reason"]) == ("answered", "")
+    result = otto("POST", "devices/drive/read").json
+    assert (result["outcome"], result["reason"]) == ("answered", "")
 
 
-def test_who_is_gone_is_said_with_its_reason(otto: ApiClient, devices: Devices) -> None:
+def test_read_of_lost_device_fails_with_reason(otto: ApiClient, devices: Devices) -> None:
     devices.stop_drive()
     until(lambda: otto("GET", "tags/drive/status").json["value"] is None, "it is lost", within_s=30)
-    found = otto("POST", "devices/drive/read").json
-    assert found["outcome"] == "failed"
-    assert found["reason"].startswith("node 5: ")
+    result = otto("POST", "devices/drive/read").json
+    assert result["outcome"] == "failed"
+    assert result["reason"].startswith("node 5: ")
     devices.stop_press()
     until(lambda: otto("GET", "tags/press/sp").json["value"] is None, "it is lost")
-    found = otto("POST", "devices/press/read").json
-    assert found["outcome"] == "failed"
-    assert found["reason"].startswith(("press: ", "opc.tcp://"))
+    result = otto("POST", "devices/press/read").json
+    assert result["outcome"] == "failed"
+    assert result["reason"].startswith(("press: ", "opc.tcp://"))

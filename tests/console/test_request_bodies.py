@@ -37,15 +37,17 @@ def test_the_size_of_a_body_depends_on_the_login(
     async def scenario() -> None:
         app, gateway = console(tmp_path), Gateway()
         gateway.meet(app)
-        said = await ask(app, "POST", f"/api/v1/{path}", bytes(size), authorization=f"Bearer {token}")
-        assert said.code == code
-        assert [len(one.body) for one in gateway.asks if one.method == "POST"] == [size] * (code == 200)
+        response = await ask(app, "POST", f"/api/v1/{path}", bytes(size), authorization=f"Bearer {token}")
+        assert response.code == code
+        assert [len(request.body) for request in gateway.asks if request.method == "POST"] == [size] * (
+            code == 200
+        )
 
     asyncio.run(scenario())
 
 
 def stalled(length: int) -> Request:
-    """A request whose body never arrives."""
+    """Return a request whose body never arrives."""
 
     async def receive() -> Any:
         await asyncio.Event().wait()
@@ -115,9 +117,9 @@ def test_a_full_budget_delays_large_bodies_without_a_deadlock(is_cancelled: bool
 @reaches("gateway.console.request_bodies.PAUSE_S")
 def test_a_body_that_stalls_gets_408(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_bodies, "PAUSE_S", 0.001)
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         asyncio.run(read_body(stalled(5), 100))
-    assert refused.value.problem.status == 408
+    assert raised.value.problem.status == 408
 
 
 @pytest.mark.parametrize(
@@ -137,6 +139,6 @@ def test_nesting_is_reported_before_size(tmp_path: Path, start: bytes, unit: byt
 def test_deeply_nested_json_gets_400() -> None:
     body = b'{"x":' + b"[" * 1_000_000
     request = api.Request(caller=api.Caller(), method="POST", path="/session", body=body)
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         request.json(dict[str, Any])
-    assert refused.value.problem.status == 400
+    assert raised.value.problem.status == 400

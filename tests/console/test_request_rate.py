@@ -1,4 +1,4 @@
-"""A script in a loop is held up, and nobody else."""
+"""A client that floods the console is rate-limited without affecting other clients."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.console.console_in_memory import Gateway, ask, console
 from tests.virtual_time import run
 
 
-def test_so_many_at_once_and_then_so_many_a_second() -> None:
+def test_burst_then_sustained_rate_per_address() -> None:
     rate = RequestRate()
     assert sum(rate.takes("10.0.0.7", 100.0) for _ in range(5000)) == AT_ONCE
     assert rate.takes("10.0.0.8", 100.0)
@@ -19,17 +19,17 @@ def test_so_many_at_once_and_then_so_many_a_second() -> None:
     assert len(rate._buckets) == ADDRESSES_MAX
 
 
-def test_who_asks_too_often_is_told_when_to_go_on(tmp_path: Path) -> None:
+def test_rate_limited_client_gets_retry_after(tmp_path: Path) -> None:
     async def main() -> None:
         app = console(tmp_path)
         Gateway().meet(app)
         codes = {(await ask(app, "GET", "/authority.pem")).code for _ in range(int(AT_ONCE))}
         assert codes == {404}
-        while (said := await ask(app, "GET", "/api/v1/status")).code != 429:
+        while (response := await ask(app, "GET", "/api/v1/status")).code != 429:
             pass
-        assert said.headers["content-type"] == "application/problem+json"
-        assert int(said.headers["retry-after"]) > 0
-        assert b"10.0.0.9" in said.body
+        assert response.headers["content-type"] == "application/problem+json"
+        assert int(response.headers["retry-after"]) > 0
+        assert b"10.0.0.9" in response.body
         assert (await ask(app, "GET", "/authority.pem", client="10.0.0.10")).code == 404
 
     run(main())

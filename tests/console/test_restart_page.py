@@ -1,4 +1,4 @@
-"""A restart is announced, shown as pending, and requested in a browser; a loss can be kept knowingly."""
+"""Restarts are announced, shown as pending and requested in a browser; a harmful change can be confirmed."""
 
 from __future__ import annotations
 
@@ -56,7 +56,9 @@ def test_apply_announces_the_restart(open_page: Callable[..., Any], console: Con
     page.wait_for_selector("#revisions td:has-text('erik')")
 
 
-def test_a_loss_can_be_kept_anyway(open_page: Callable[..., Any], console: Console) -> None:
+def test_change_that_breaks_link_can_be_confirmed_anyway(
+    open_page: Callable[..., Any], console: Console
+) -> None:
     until(lambda: console.client("erik")("GET", "status").json["points"]["good"], "good tags")
     page = edit(
         open_page, console, lambda config: config["links"]["plc"].update(host=f"127.0.0.1:{free_port()}")

@@ -1,4 +1,4 @@
-"""The backup page names the users to whom a restore gives access back, before and after it."""
+"""Before and after a restore, the backup page lists the users who regain access through it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ from tests.patience import patience
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
-def test_a_user_who_returns_is_named(console: Console, open_page: Callable[..., Any], tmp_path: Path) -> None:
+def test_user_who_regains_access_is_listed(
+    console: Console, open_page: Callable[..., Any], tmp_path: Path
+) -> None:
     users, anna = UserStore(console.gateway.state), Client(console, "anna")
     users.add("fired", Role.VIEWER)
     job = anna.finished(anna.ask("POST", "backup", {"passphrase": "a long secret"})["id"])

@@ -1,4 +1,4 @@
-"""Each route gives each role what the table of rights says: also those that are new."""
+"""Every route, including newly added ones, enforces the role that the permissions table specifies."""
 
 from __future__ import annotations
 
@@ -20,45 +20,46 @@ NOBODY = ""
 
 @pytest.fixture(scope="module")
 def secrets(console: Console) -> dict[str, str]:
-    """Of a session of each role."""
+    """A session secret for the user of each role."""
     return {name: log_in(console.url, name, PASSWORD) for name in PEOPLE}
 
 
 @pytest.mark.parametrize("route", RIGHTS)
-def test_each_route_lets_in_those_whom_the_table_names(
-    console: Console, secrets: dict[str, str], route: str
-) -> None:
+def test_each_route_enforces_role_from_table(console: Console, secrets: dict[str, str], route: str) -> None:
     method, path = route.split()
     needed = RIGHTS[route]
-    # What may be asked changes nothing: there is no such thing, and the body is none.
-    place, body = re.sub(r"\{.*?\}", "no-such-thing", path.lstrip("/")), None if method == "GET" else b"{"
-    for who, role in {NOBODY: None, **PEOPLE}.items():
-        is_end = who and route == "DELETE /session"
-        secret = log_in(console.url, who, PASSWORD) if is_end else secrets.get(who, "")
-        said = ask(console.url, method, f"api/v1/{place}", body, token=secret)
+    # Authorised requests change nothing, because the resource does not exist and the body is invalid.
+    concrete_path, body = (
+        re.sub(r"\{.*?\}", "no-such-thing", path.lstrip("/")),
+        None if method == "GET" else b"{",
+    )
+    for user, role in {NOBODY: None, **PEOPLE}.items():
+        is_end = user and route == "DELETE /session"
+        secret = log_in(console.url, user, PASSWORD) if is_end else secrets.get(user, "")
+        response = ask(console.url, method, f"api/v1/{concrete_path}", body, token=secret)
         if needed is None or (role is not None and role >= needed):
-            assert said.code not in {401, 403, 405, 500}, (who, said)
+            assert response.code not in {401, 403, 405, 500}, (user, response)
         else:
-            assert said.code == (401 if role is None else 403), (who, said)
-            assert said.headers["content-type"] == "application/problem+json"
-            assert said.json["detail"]
+            assert response.code == (401 if role is None else 403), (user, response)
+            assert response.headers["content-type"] == "application/problem+json"
+            assert response.json["detail"]
 
 
-def test_a_display_only_looks_also_where_a_viewer_may_set_a_tag(
+def test_display_is_view_only_even_for_tag_that_viewer_may_write(
     console: Console, secrets: dict[str, str]
 ) -> None:
     new = {"name": "wall", "opens_pages": True}
     display = ask(console.url, "POST", "api/v1/tokens", new, token=secrets["anna"]).json["token"]
-    for who, code, buttons in ((secrets["vera"], 200, 1), (display, 403, 0)):
-        said = ask(console.url, "POST", "api/v1/commands/oven/r3", {"value": 1}, token=who)
-        assert said.code == code, said
-        page = ask(console.url, "GET", "tags/oven/r3", token=who)
+    for token, code, buttons in ((secrets["vera"], 200, 1), (display, 403, 0)):
+        response = ask(console.url, "POST", "api/v1/commands/oven/r3", {"value": 1}, token=token)
+        assert response.code == code, response
+        page = ask(console.url, "GET", "tags/oven/r3", token=token)
         assert (page.code, page.body.count(b'data-opens="write"')) == (200, buttons)
-    assert "only looks" in said.json["detail"]
+    assert "is view-only" in response.json["detail"]
 
 
 def test_no_route_lets_a_display_change_anything() -> None:
-    """Whatever its role, and also one that is new."""
+    """This applies whatever the display's role is, and also to newly added routes."""
     router = Router(
         Route(
             method=line.split()[0],
@@ -72,18 +73,18 @@ def test_no_route_lets_a_display_change_anything() -> None:
     )
     display = Caller(name="wall", role=Role.ADMINISTRATOR, kind="display")
 
-    async def refused() -> set[str]:
-        found = set()
+    async def rejected_routes() -> set[str]:
+        rejected = set()
         for route, needed in RIGHTS.items():
             method, path = route.split()
-            place = re.sub(r"\{.*?\}", "x", path)
-            said = await router.answer(Request(caller=display, method=method, path=place))
-            if needed is not None and said.code == 403:
-                found.add(route)
-        return found
+            concrete_path = re.sub(r"\{.*?\}", "x", path)
+            response = await router.answer(Request(caller=display, method=method, path=concrete_path))
+            if needed is not None and response.code == 403:
+                rejected.add(route)
+        return rejected
 
     changes = {route for route, needed in RIGHTS.items() if needed and not route.startswith("GET ")}
-    assert asyncio.run(refused()) == changes - {"POST /session/activity", "POST /documents/search"}
+    assert asyncio.run(rejected_routes()) == changes - {"POST /session/activity", "POST /documents/search"}
 
 
 async def _handle(_request: Request) -> Answer:

@@ -1,4 +1,4 @@
-"""The console's process when a scanner fills its listener."""
+"""The console process keeps serving when a scanner fills its listener with idle connections."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.system.waiting import until
 def test_pages_are_served_and_the_gateway_reports_the_full_listener(console: Console) -> None:
     address = "127.0.0.1", urlsplit(console.url).port or 0
     with contextlib.ExitStack() as stack:
-        silent = [
+        idle = [
             stack.enter_context(socket.create_connection(address, patience(10)))
             for _ in range(CONNECTIONS_MAX + 20)
         ]
-        assert silent[10].recv(1) == b""
+        assert idle[10].recv(1) == b""
         assert ask(console.url, "GET", "api/v1/entry").code == 200
         assert ask(console.url, "POST", "api/v1/session", b'{"x":' + b"[" * 10_000).code == 400
         until(lambda: b"console" in console.gateway.get("/healthz").body, "a warning about the console")
-    assert console.log.count("closed to make room") == 1
+    assert console.log.count("evicted to free a slot") == 1

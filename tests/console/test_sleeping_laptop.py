@@ -1,4 +1,4 @@
-"""A computer that slept shows no old value as live when it wakes, and does not blame the gateway's clock."""
+"""After the computer wakes from sleep, a page shows no stale value as live and reports no clock change."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.interop
 WITHIN_MS = patience(15) * 1000
 NIGHT_MS = 8 * 3_600_000
 SLEEPS = "const now = Date.now; window.slept = 0; Date.now = () => now() + window.slept;"
-"""The clock goes on meanwhile, and `performance.now()` does not: so it is in Chromium on Linux and macOS."""
+"""As in Chromium on Linux and macOS, the clock advances during sleep but `performance.now()` does not."""
 
 
 @pytest.fixture(scope="module")
@@ -25,8 +25,8 @@ def console(whole_site: Console) -> Console:
 
 
 @pytest.mark.long
-def test_a_page_that_slept_says_so_and_catches_up(open_page: Callable[..., Any]) -> None:
-    """Its connection is gone, and nobody could tell it."""
+def test_page_is_marked_not_live_after_sleep_and_recovers(open_page: Callable[..., Any]) -> None:
+    """The page's connection is lost during sleep without any notification."""
     page, slept_ms, connections, is_awake = open_page("vera", ""), 0, 0, True
 
     def connected(browser: Any) -> None:
@@ -34,7 +34,7 @@ def test_a_page_that_slept_says_so_and_catches_up(open_page: Callable[..., Any])
         connections += 1
         number = connections
 
-        def told(text: str) -> None:
+        def forward(text: str) -> None:
             if slept_ms and number == 1:
                 return
             if not is_awake:
@@ -44,7 +44,7 @@ def test_a_page_that_slept_says_so_and_catches_up(open_page: Callable[..., Any])
             browser.send(msgspec.json.encode({**message, "t": message["t"] + slept_ms}).decode())
 
         server = browser.connect_to_server()
-        server.on_message(told)
+        server.on_message(forward)
 
     page.route_web_socket(re.compile("/live$"), connected)
     page.add_init_script(SLEEPS)

@@ -23,13 +23,18 @@ from tests.virtual_time import run
 pytestmark = pytest.mark.interop
 
 
-def test_what_was_logged_and_who_did_what(console: Console, plant: Plant) -> None:
+def test_api_returns_log_and_audit_records(console: Console, plant: Plant) -> None:
     anna = Client(console, "anna")
     anna.ask("POST", "commands/oven/sp", {"value": 42})
     lines = anna.ask("GET", "logs?find=gateway+runs")["lines"]
     assert [line["level"] for line in lines] == ["info"]
-    deed = anna.ask("GET", "audit?find=anna+oven/sp")["deeds"][0]
-    assert (deed["by"], deed["about"], deed["value"], deed["did"]) == ("anna", "oven/sp", "42", "verified")
+    record = anna.ask("GET", "audit?find=anna+oven/sp")["deeds"][0]
+    assert (record["by"], record["about"], record["value"], record["did"]) == (
+        "anna",
+        "oven/sp",
+        "42",
+        "verified",
+    )
     table = anna.load("GET", "audit.csv?find=oven/sp").decode().splitlines()
     assert table[0] == "time,series,by,did,about,value,why"
     with pytest.raises(urllib.error.HTTPError, match="403"):
@@ -37,7 +42,7 @@ def test_what_was_logged_and_who_did_what(console: Console, plant: Plant) -> Non
 
 
 @pytest.mark.long
-def test_a_backup_is_loaded_looked_into_and_restored_from_the_browser(
+def test_backup_is_downloaded_inspected_and_restored_in_browser(
     console: Console, plant: Plant, open_page: Callable[..., Any], tmp_path: Path
 ) -> None:
     anna = Client(console, "anna")
@@ -47,9 +52,9 @@ def test_a_backup_is_loaded_looked_into_and_restored_from_the_browser(
     file.write_bytes(anna.load("GET", f"jobs/{job['id']}/result"))
     assert file.stat().st_size == job["size"]
 
-    home = console.gateway.config_dir
-    written = (home / "gateway.yaml").read_text()
-    (home / "gateway.yaml").write_text(written.replace('"hall"', '"somewhere"'))
+    config_dir = console.gateway.config_dir
+    written = (config_dir / "gateway.yaml").read_text()
+    (config_dir / "gateway.yaml").write_text(written.replace('"hall"', '"somewhere"'))
     console.gateway.reload()
     epoch = console.gateway.status()["epoch"]
     page = open_page("anna", "system/backup")
@@ -62,26 +67,24 @@ def test_a_backup_is_loaded_looked_into_and_restored_from_the_browser(
     page.locator("#contents", has_text="Backup of gw1").wait_for(timeout=patience(20) * 1000)
     page.fill("#confirm [name=gateway]", "gw1")
     page.click("#confirm button")
-    until(lambda: "a backup is restored" in console.gateway.log, "a restored gateway")
+    until(lambda: "backup restored" in console.gateway.log, "a restored gateway")
     console.gateway.await_log("gateway runs")
     until(lambda: console.gateway.log.count("gateway runs") == 2, "its second start")
-    assert (home / "gateway.yaml").read_text() == written
+    assert (config_dir / "gateway.yaml").read_text() == written
     port = console.gateway.log.rpartition("HTTP service listens")[2].split("127.0.0.1:")[1].split()[0]
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/v1/status", timeout=patience(10)) as reply:
         status = json.load(reply)
     assert status["site"] == "hall"
     assert status["epoch"] > epoch
     page.wait_for_selector("body:not(.not-live)", timeout=patience(30) * 1000)
-    page.locator("#result", has_text="Restored: gw1 is as it was").wait_for(timeout=patience(30) * 1000)
+    page.locator("#result", has_text="Restored: gw1 has been restored").wait_for(timeout=patience(30) * 1000)
     [restored] = [job for job in anna.ask("GET", "jobs")["jobs"] if job["what"] == "restore"]
     assert (restored["state"], restored["by"]) == ("done", "anna")
-    assert not list(console.gateway.state.rglob("uploaded.backup"))  # nobody needs it twice
+    assert not list(console.gateway.state.rglob("uploaded.backup"))  # the upload is deleted after use
 
 
-def test_the_lead_of_a_cluster_is_handed_over_by_a_button(
-    open_page: Callable[..., Any], tmp_path: Path
-) -> None:
-    """The page of a gateway that leads, as the console makes it; tests/cluster has whole clusters."""
+def test_button_transfers_cluster_leadership(open_page: Callable[..., Any], tmp_path: Path) -> None:
+    """Use the console's rendering for a fake leader. tests/cluster covers real clusters."""
     members = [
         {
             "number": number,
@@ -102,38 +105,40 @@ def test_the_lead_of_a_cluster_is_handed_over_by_a_button(
         "members": members,
     }
 
-    async def made() -> bytes:
+    async def render() -> bytes:
         app, gateway = in_memory.console(tmp_path), in_memory.Gateway(lambda _: (200, {"cluster": cluster}))
         gateway.meet(app)
         cookie = "gateway-session=of-anna"
         return (await in_memory.ask(app, "GET", "/system/cluster", cookie=cookie)).body
 
-    def take(route: Any) -> None:
-        wishes.append(route.request.post_data_json)
+    def handle(route: Any) -> None:
+        requests.append(route.request.post_data_json)
         route.fulfill(json={"done": "transfer is under way"})
 
-    with ThreadPoolExecutor() as beside:  # the browser has the event loop of this thread
-        html, wishes = beside.submit(lambda: run(made())).result(), list[Any]()
+    with ThreadPoolExecutor() as pool:  # the browser uses this thread's event loop
+        html, requests = pool.submit(lambda: run(render())).result(), list[Any]()
     page = open_page("anna")
     page.route("**/system/cluster", lambda route: route.fulfill(body=html, content_type="text/html"))
-    page.route("**/api/v1/cluster", take)
+    page.route("**/api/v1/cluster", handle)
     page.goto("system/cluster")
     buttons = page.get_by_role("button", name="Transfer leadership")
-    assert buttons.count() == 1  # to nobody who is not there, or cannot lead
+    assert buttons.count() == 1  # none for members that are disconnected or cannot lead
     buttons.click()
     page.wait_for_selector("text=leadership transfer to member 2")
-    assert wishes == [{"do": "transfer", "member": 2}]
+    assert requests == [{"do": "transfer", "member": 2}]
 
 
 @pytest.mark.long
-def test_the_way_back_to_as_delivered_needs_the_name_and_says_how_it_goes_on(
+def test_factory_reset_needs_gateway_name_and_shows_next_steps(
     open_page: Callable[..., Any],
 ) -> None:
-    """tests/features/backup checks what it deletes: the default ports may be in use here."""
+    """The reset is mocked because the default ports may be in use. tests/features/backup checks what it
+    deletes.
+    """
     page = open_page("anna", "system/backup")
     page.fill("#reset [name=gateway]", "gw2")
     page.click("#reset button")
-    page.locator("#result.bad", has_text="type the name").wait_for(timeout=patience(10) * 1000)
+    page.locator("#result.bad", has_text="name to confirm").wait_for(timeout=patience(10) * 1000)
     page.route("**/api/v1/reset", lambda route: route.fulfill(status=202, json={}))
     page.route("**/api/v1/entry", lambda route: route.fulfill(json={"has_administrator": False}))
     page.fill("#reset [name=gateway]", "gw1")

@@ -1,4 +1,4 @@
-"""What the console keeps of all tags, and what it tells browsers of them."""
+"""The console's cache of all tags, and the updates that it sends to browsers."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ NOW_MS = 1_798_000_000_000
 
 
 def image_of(*groups: GroupInfo) -> TagImage:
-    made = TagImage()
-    made.use(
+    image = TagImage()
+    image.use(
         Catalogue(number=7, gateway="gw", site="hall", version="1", time_zone="Europe/Berlin", groups=groups)
     )
-    return made
+    return image
 
 
 def group(device: str, count: int, every_s: float | None = 1.0) -> GroupInfo:
@@ -30,7 +30,7 @@ def group(device: str, count: int, every_s: float | None = 1.0) -> GroupInfo:
         device=device,
         link="plc",
         every_s=every_s,
-        tags=tuple(TagInfo(name=f"t{place}") for place in range(count)),
+        tags=tuple(TagInfo(name=f"t{index}") for index in range(count)),
     )
 
 
@@ -40,19 +40,19 @@ def tell(image: TagImage, now_ms: int, *groups: ChangedGroup) -> None:
 
 def test_a_changed_tag_costs_a_browser_24_bytes_at_most() -> None:
     image = image_of(*(group(f"device-{number}", 100) for number in range(100)))
-    values = [56.78900146484375 + column for column in range(100)]  # float32, as devices have them
+    values = [56.78900146484375 + column for column in range(100)]  # float32 values, as devices report them
     times = [NOW_MS - 250] * 100
     for now_ms in (NOW_MS, NOW_MS + 1000):
         changed = [ChangedGroup(number, now_ms, None, values, 0, times) for number in range(100)]
         tell(image, now_ms, *changed)
     message = LiveTabs(image)._message(image.change - 1, None)
-    told = msgspec.json.decode(message)
-    assert len(told["v"]) == 2 * 10_000
-    assert told["v"][1] == 56.789
+    decoded = msgspec.json.decode(message)
+    assert len(decoded["v"]) == 2 * 10_000
+    assert decoded["v"][1] == 56.789
     assert len(message) / 10_000 <= 24
 
 
-def test_only_what_changed_since_is_told() -> None:
+def test_only_changes_since_last_update_are_sent() -> None:
     image = image_of(group("pump", 3))
     tell(image, NOW_MS, ChangedGroup(0, NOW_MS, None, [1, 2, 3], 0))
     seen = image.change
@@ -62,22 +62,22 @@ def test_only_what_changed_since_is_told() -> None:
     assert image.since(0, frozenset({0, 1}))[0] == [0, 1, 1, 5]
 
 
-def test_a_silent_group_is_told_once_and_once_when_it_speaks_again() -> None:
+def test_silent_group_is_reported_once_and_again_when_it_resumes() -> None:
     image = image_of(group("pump", 1), group("fan", 1))
     tell(image, NOW_MS, *(ChangedGroup(number, NOW_MS, None, [1], 0) for number in range(2)))
     first = image.change
     tell(image, NOW_MS + 5000, ChangedGroup(1, NOW_MS + 5000, [], [], 0))
-    silent = image.change
+    while_silent = image.change
     assert image.silences(first, None) == [0, 5000]
     tell(image, NOW_MS + 6000, ChangedGroup(1, NOW_MS + 6000, [], [], 0))
-    assert image.silences(silent, None) == []  # the browser counts on by itself
-    assert image.silences(0, None) == [0, 6000]  # one that has just come
+    assert image.silences(while_silent, None) == []  # the browser keeps counting on its own
+    assert image.silences(0, None) == [0, 6000]  # a browser that has just connected
     before = image.change
     tell(image, NOW_MS + 7000, ChangedGroup(0, NOW_MS + 7000, [], [], 0))
     assert image.silences(before, None) == [0, 0]
 
 
-def test_lists_have_what_was_asked_for_the_worst_first() -> None:
+def test_lists_are_filtered_and_sorted_worst_first() -> None:
     image = image_of(group("pump", 3), group("fan", 2))
     tell(image, NOW_MS, ChangedGroup(0, NOW_MS, None, [1, 2, None], [0, 0, BAD | COMM_LOST]))
     tell(image, NOW_MS, ChangedGroup(1, NOW_MS, None, [1, 2], 0))
@@ -91,16 +91,16 @@ def test_lists_have_what_was_asked_for_the_worst_first() -> None:
     assert names(device="fan", first=1) == ["fan/t1"]
 
 
-def test_small_lines_have_a_gap_where_nobody_looked() -> None:
+def test_sparklines_have_gap_where_no_values_were_received() -> None:
     image = image_of(group("pump", 1))
     for now_ms, value in ((NOW_MS, 1.5), (NOW_MS + EVERY_MS, 2.5), (NOW_MS + 4 * EVERY_MS, 3.5)):
         tell(image, now_ms, ChangedGroup(0, now_ms, None, [value], 0))
     assert image.recent.of(0) == "1.5,2.5,,,3.5"
 
 
-def test_pages_know_every_reason_of_a_quality() -> None:
-    found = re.search(
+def test_pages_know_every_quality_reason() -> None:
+    match = re.search(
         r"REASONS = \[(.*?)\]", (all_parts().packages[0] / "static/texts.js").read_text(), re.DOTALL
     )
-    assert found is not None
-    assert re.findall(r'"([\w-]+)"', found[1]) == [REASON_NAMES[1 << bit] for bit in range(16)]
+    assert match is not None
+    assert re.findall(r'"([\w-]+)"', match[1]) == [REASON_NAMES[1 << bit] for bit in range(16)]

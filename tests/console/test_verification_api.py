@@ -38,11 +38,11 @@ def console(sites):
 
 
 def verify(client, options):
-    answer = client("POST", "sites/verify", options)
-    while answer.code == 200 and answer.json["verdict"] == "running":
-        answer = client("GET", f"sites/verify/{answer.json['id']}")
-    assert answer.code == 200, answer.body
-    return answer.json
+    response = client("POST", "sites/verify", options)
+    while response.code == 200 and response.json["verdict"] == "running":
+        response = client("GET", f"sites/verify/{response.json['id']}")
+    assert response.code == 200, response.body
+    return response.json
 
 
 def repairs(console):
@@ -60,11 +60,11 @@ def test_engineers_and_administrators_verify_and_read_the_result_again(console, 
 
 
 @pytest.mark.parametrize("name", ["vera", "otto"])
-def test_viewers_and_operators_are_refused(console, name):
-    known = verify(console.client("erik"), {})["id"]
+def test_viewers_and_operators_are_rejected(console, name):
+    verification_id = verify(console.client("erik"), {})["id"]
     client = console.client(name)
     assert client("POST", "sites/verify", {}).code == 403
-    assert client("GET", f"sites/verify/{known}").code == 403
+    assert client("GET", f"sites/verify/{verification_id}").code == 403
 
 
 def test_only_a_repair_is_audited(console):
@@ -91,13 +91,13 @@ def test_only_a_repair_is_audited(console):
     ],
 )
 def test_bad_input_is_a_client_error_that_names_the_problem(console, body, named):
-    answer = console.client("erik")("POST", "sites/verify", body)
-    assert answer.code in {400, 409, 422}, answer.body
-    assert named in answer.json["detail"]
+    response = console.client("erik")("POST", "sites/verify", body)
+    assert response.code in {400, 409, 422}, response.body
+    assert named in response.json["detail"]
 
 
 @pytest.mark.parametrize("unknown", ["0123456789abcdef", "%22%C3%A4", "x" * 500], ids=["id", "odd", "long"])
 def test_an_unknown_id_is_not_found(console, unknown):
-    answer = console.client("erik")("GET", f"sites/verify/{unknown}")
-    assert answer.code == 404, answer.body
-    assert "start another one" in answer.json["detail"]
+    response = console.client("erik")("GET", f"sites/verify/{unknown}")
+    assert response.code == 404, response.body
+    assert "start another one" in response.json["detail"]

@@ -1,4 +1,4 @@
-"""A site with everything that pages show: also what is broken, silent, odd or long."""
+"""A test site with everything that pages can show, including failures and odd or long names."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from tests.dead_port import dead_port
 from tests.system.document_rig import drop
 from tests.system.plant import Plant
 
-OFFSET: Final = "+05:30"  # of its zone: no machine that tests has it by itself
+OFFSET: Final = "+05:30"  # UTC offset of the site's zone, chosen to differ from that of any test machine
 ODD: Final = "<img src=x onerror=alert(1)> \u202eevil \"'& " + "x" * 200
 ARABIC: Final = "حرارة-الفرن"
 LONG: Final = "t" + "emperature-of-the-third-burner." * 4 + "1"
-_TEMPERATURE: Final = 110  # its register
+_TEMPERATURE: Final = 110  # register of the temperature tag
 _DOCUMENT: Final = b"MSH|^~\\&|HIS|WARD|LAB|CLINIC|20260101||ADT^A01|C1|P|2.5\rPID|1||4711\r"
 
 
 def start_whole_site(folder: Path, plant: Plant) -> Console:
-    """The link `plc` works; `crane` and the uplink `cloud`, before and behind it, reach nobody."""
+    """Start the site. The link `plc` works; the link `crane` and the uplink `cloud` cannot connect."""
 
     def change(config: dict[str, Any]) -> None:
         config["gateway"]["time_zone"] = "Asia/Kolkata"
@@ -43,12 +43,12 @@ def start_whole_site(folder: Path, plant: Plant) -> Console:
         }
 
     set_temperature(plant, 21.46)
-    made = start_with_documents(folder, plant, change)
+    site = start_with_documents(folder, plant, change)
     drop(folder / "ward", "admission.hl7", _DOCUMENT)
-    return made
+    return site
 
 
 def set_temperature(plant: Plant, value: float) -> None:
-    """What the sensor of the oven says."""
+    """Set the reading of the oven's temperature sensor."""
     high, low = struct.unpack(">HH", struct.pack(">f", value))
     plant.setpoints[1, _TEMPERATURE], plant.setpoints[1, _TEMPERATURE + 1] = high, low

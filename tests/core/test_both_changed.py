@@ -1,4 +1,4 @@
-"""What counts where both sides changed the same, as each line of the manual says."""
+"""Conflict resolution when both sides change the same value matches each row of the manual's table."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ PATH = "desired/sp"
 
 
 def both(rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any) -> tuple[Any, tuple[Any, ...]]:
-    """The value and the choices, the same on both sides."""
+    """Change a value on both sides, merge, and return the value and choices on which both agree."""
     gateway, cloud = Replica(State(site="gw/1")), Replica(State(site="cloud"))
     write(gateway, PATH, before, rule, 1_000)
     cloud.merge(gateway.news_for(cloud.seen))
     write(gateway, PATH, by_gateway, rule, 2_000)
     write(cloud, PATH, by_cloud, rule, 62_000)
-    news = gateway.news_for(cloud.seen), cloud.news_for(gateway.seen)
-    cloud.merge(news[0])
-    gateway.merge(news[1])
-    found = []
+    updates = gateway.news_for(cloud.seen), cloud.news_for(gateway.seen)
+    cloud.merge(updates[0])
+    gateway.merge(updates[1])
+    results = []
     for replica in (gateway, cloud):
-        settled = read(replica, PATH, rule)
-        choices = () if settled is None else tuple(one.value for one in settled.choices)
-        found.append((None if settled is None else settled.value, choices))
-    assert found[0] == found[1]
-    return found[0]
+        resolved = read(replica, PATH, rule)
+        choices = () if resolved is None else tuple(choice.value for choice in resolved.choices)
+        results.append((None if resolved is None else resolved.value, choices))
+    assert results[0] == results[1]
+    return results[0]
 
 
 @pytest.mark.parametrize(
@@ -45,8 +45,8 @@ def both(rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any) -> tupl
         ("ask", "neither", (None, (70, 80))),
     ],
 )
-def test_table_of_the_manual_is_true(rule: BothChanged, said: str, expected: object) -> None:
-    """aws-greengrass-shadow-manager#121: its manual did not say which change counts."""
+def test_behaviour_matches_table_in_manual(rule: BothChanged, said: str, expected: object) -> None:
+    """aws-greengrass-shadow-manager#121: its manual did not say which change wins."""
     [line] = [line for line in TABLE.splitlines() if re.match(rf"\| .*`{rule}`", line)]
     assert said in line
     assert both(rule, 50, 70, 80) == expected
@@ -56,7 +56,7 @@ def test_manual_has_every_rule() -> None:
     assert all(f"`{rule}`" in TABLE for rule in get_args(BothChanged))
 
 
-def test_each_field_counts_by_itself() -> None:
+def test_fields_are_merged_individually() -> None:
     before = {"speed": 1, "heat": {"low": 1, "high": 2}, "a/b~c": "x"}
     by_gateway = {**before, "speed": 2, "heat": {"low": 1, "high": 3}}
     by_cloud = {"speed": 1, "heat": {"low": 0, "high": 2}, "new": []}
@@ -64,23 +64,23 @@ def test_each_field_counts_by_itself() -> None:
     assert both("fields", before, by_gateway, by_cloud) == (expected, ())
 
 
-def test_lists_are_united() -> None:
+def test_lists_are_merged_as_sets() -> None:
     assert both("set", ["a", "b"], ["b", "c"], ["a", "b", "d/e"]) == (["b", "c", "d/e"], ())
     assert both("set", ["a"], [], ["a"]) == ([], ())
 
 
-def test_removed_by_one_and_changed_by_the_other_counts_by_the_rule() -> None:
+def test_delete_versus_change_is_resolved_by_rule() -> None:
     assert both("newest", 50, 70, None) == (None, ())
     assert both("gateway", 50, 70, None) == (70, ())
     assert both("ask", 50, None, 50) == (None, (None, 50))
 
 
-def test_who_knew_the_other_change_replaces_it_whatever_the_clocks_say() -> None:
+def test_causally_later_change_wins_regardless_of_clocks() -> None:
     gateway, cloud = Replica(State(site="gw/1")), Replica(State(site="cloud"))
     write(gateway, PATH, 70, "gateway", 9_000_000)
     cloud.merge(gateway.news_for(cloud.seen))
-    write(cloud, PATH, 80, "gateway", 1_000)  # its clock is behind, and the gateway is preferred
+    write(cloud, PATH, 80, "gateway", 1_000)  # the cloud's clock lags, and the rule prefers the gateway
     gateway.merge(cloud.news_for(gateway.seen))
-    settled = read(gateway, PATH, "gateway")
-    assert settled is not None
-    assert settled.value == 80
+    resolved = read(gateway, PATH, "gateway")
+    assert resolved is not None
+    assert resolved.value == 80

@@ -1,4 +1,4 @@
-"""A file system in memory: runs out of room, fails a sync, tears a write, forgets what was not synced."""
+"""An in-memory file system that can run out of space, fail a sync, tear a write and lose unsynced data."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import random
 import threading
 from pathlib import Path
 
-PIECES_BYTES = (512, 512, 64)  # what a disk writes at once; some have smaller pieces than they say
+PIECES_BYTES = (512, 512, 64)  # sizes of an atomic write; on some disks it is smaller than advertised
 
 
 class Crash(BaseException):
-    """The power went. Nothing of ours may catch it."""
+    """A simulated power failure. Product code must not catch it."""
 
 
 class Inode:
@@ -20,22 +20,23 @@ class Inode:
         self.durable = durable
 
     def after_crash(self, chance: random.Random) -> Inode:
-        """What the disk may hold: the synced bytes, and any part of what was written since."""
+        """Return a possible state after a crash: the synced bytes and any part of what was written since."""
         now, synced = bytes(self.content), self.durable
-        way = chance.randrange(4)
-        if way == 0:
+        outcome = chance.randrange(4)
+        if outcome == 0:
             return Inode(synced)
-        if way == 1:  # everything made it
+        if outcome == 1:  # everything was persisted
             return Inode(now)
-        if way == 2 and len(now) > len(synced):  # a prefix did
+        if outcome == 2 and len(now) > len(synced):  # a prefix was persisted
             return Inode(synced + now[len(synced) : chance.randrange(len(synced), len(now) + 1)])
-        size = chance.choice([len(synced), len(now)])  # any pieces did, the others are zeros or old
+        # random sectors were persisted; the others hold zeros or old data
+        size = chance.choice([len(synced), len(now)])
         old, new = synced.ljust(size, b"\0")[:size], now.ljust(size, b"\0")[:size]
-        piece = chance.choice(PIECES_BYTES)
-        start = chance.randrange(piece)  # a file's pages need not begin where the writes did
-        places = [0, *range(start or piece, size, piece)]
-        ends = [*places[1:], size]
-        chosen = (chance.choice((old, new))[at:end] for at, end in zip(places, ends, strict=True))
+        sector_bytes = chance.choice(PIECES_BYTES)
+        start = chance.randrange(sector_bytes)  # a file's pages need not be aligned with the writes
+        offsets = [0, *range(start or sector_bytes, size, sector_bytes)]
+        ends = [*offsets[1:], size]
+        chosen = (chance.choice((old, new))[at:end] for at, end in zip(offsets, ends, strict=True))
         return Inode(b"".join(chosen))
 
 
@@ -101,7 +102,7 @@ class FaultyFile:
             raise Crash
         disk.syncs += 1
         if disk.sync_error:
-            raise OSError(disk.sync_error, "injected")  # and the pages are lost, as Linux does
+            raise OSError(disk.sync_error, "injected")  # the unsynced pages are lost, as on Linux
         self.inode.durable = bytes(self.inode.content)
 
     def truncate(self, size: int) -> None:
@@ -127,11 +128,11 @@ class FaultyFileSystem:
         self.room: int | None = None  # bytes left
         self.sync_error = 0
         self.write_error = 0
-        self.crash_at = 0  # the how manieth changing operation does not come back; 0: none
-        self.can_reserve = True  # not every file system can
-        self.crash_on = ""  # so does the next one of this name
+        self.crash_at = 0  # number of the modifying operation that crashes, from 1; 0: none
+        self.can_reserve = True  # not every file system can preallocate
+        self.crash_on = ""  # the next operation with this name crashes too
         self.operations: list[str] = []
-        self.renamed: list[tuple[int, Path]] = []  # after how many operations, to what
+        self.renamed: list[tuple[int, Path]] = []  # number of operations so far, and the target path
         self.reads = 0
         self.bytes_read = 0
         self.syncs = 0
@@ -143,10 +144,11 @@ class FaultyFileSystem:
             return len(self.operations) == self.crash_at or operation == self.crash_on
 
     def after_crash(self, seed: int) -> FaultyFileSystem:
-        """The same disk, switched on again."""
+        """Return the same disk after power is restored."""
         disk = FaultyFileSystem(seed)
         inodes: dict[int, Inode] = {}
-        for path in sorted({*self.entries, *self.durable_entries}):  # a set has another order in each run
+        # sorted because set order differs between runs
+        for path in sorted({*self.entries, *self.durable_entries}):
             before, now = self.durable_entries.get(path), self.entries.get(path)
             inode = before if before is now else disk.chance.choice((before, now))
             if inode is not None:
@@ -196,9 +198,11 @@ class FaultyFileSystem:
 
     def sync_directory(self, directory: Path) -> None:
         self._change("sync directory")
-        kept = {path: inode for path, inode in self.durable_entries.items() if path.parent != directory}
+        other_entries = {
+            path: inode for path, inode in self.durable_entries.items() if path.parent != directory
+        }
         now = {path: inode for path, inode in self.entries.items() if path.parent == directory}
-        self.durable_entries = kept | now
+        self.durable_entries = other_entries | now
 
     def free_bytes(self, directory: Path) -> int:
         return 1 << 40 if self.room is None else self.room

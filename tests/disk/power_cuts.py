@@ -8,11 +8,11 @@ from gateway.disk.filesystem import RealFileSystem
 
 
 class PowerCut(BaseException):
-    """Nothing of ours may catch it."""
+    """A simulated power failure. Product code must not catch it."""
 
 
 class DyingFileSystem(RealFileSystem):
-    """The how manieth change is not made any more."""
+    """A file system that raises `PowerCut` instead of performing change number `at`."""
 
     def __init__(self, at: int) -> None:
         self.left = at

@@ -1,4 +1,4 @@
-"""Small databases: changed as a whole, also where the disk is full, and for their owner alone."""
+"""Small databases are changed atomically, even on a full disk, and are accessible only to their owner."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from gateway.disk.database import change, open_database, storage_faults
 TABLES = "CREATE TABLE IF NOT EXISTS texts (text TEXT)"
 
 
-def test_a_full_disk_takes_all_of_a_change_or_nothing(tmp_path: Path) -> None:
+def test_change_is_atomic_on_full_disk(tmp_path: Path) -> None:
     file = tmp_path / "folder" / "texts"
     database = open_database(file, TABLES)
     assert file.stat().st_mode & 0o777 == 0o600
@@ -28,12 +28,12 @@ def test_a_full_disk_takes_all_of_a_change_or_nothing(tmp_path: Path) -> None:
     with change(database):
         database.execute("INSERT INTO texts VALUES ('last')")
     database.close()
-    again = open_database(file, TABLES)
-    assert again.execute("SELECT text FROM texts").fetchall() == [("first",), ("last",)]
-    again.close()
+    reopened = open_database(file, TABLES)
+    assert reopened.execute("SELECT text FROM texts").fetchall() == [("first",), ("last",)]
+    reopened.close()
 
 
-def test_what_is_no_database_is_named(tmp_path: Path) -> None:
+def test_error_names_file_that_is_not_a_database(tmp_path: Path) -> None:
     file = tmp_path / "texts"
     file.write_bytes(b"no database at all" * 100)
     with pytest.raises(StorageError, match="texts: file is not a database"), storage_faults(file):

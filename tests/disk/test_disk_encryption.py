@@ -1,4 +1,4 @@
-"""Which disks are plainly not encrypted, by made-up trees of /proc, /sys and /dev as Linux has them."""
+"""Detection of disks that are certainly unencrypted, using fake Linux /proc, /sys and /dev trees."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from gateway.disk.disk_encryption import unencrypted_device
 
 
 class Machine:
-    """Disks, and what is on them."""
+    """A fake machine with disks and mounts."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self.mounts: list[str] = []
-        for place in ("proc/self", "sys/dev/block", "sys/class/block", "dev/mapper", "data/state"):
-            (root / place).mkdir(parents=True)
+        for directory in ("proc/self", "sys/dev/block", "sys/class/block", "dev/mapper", "data/state"):
+            (root / directory).mkdir(parents=True)
 
     def disk(self, name: str, number: str, *, uuid: str = "", on: tuple[str, ...] = (), of: str = "") -> None:
-        """`of`: the disk whose partition it is; `on`: the devices below it."""
+        """Add a block device. `of` is the parent disk of a partition; `on` lists the underlying devices."""
         device = self.root / "sys/devices" / of / name
         (device / "slaves").mkdir(parents=True)
         if of:
@@ -36,9 +36,9 @@ class Machine:
         (self.root / "sys/dev/block" / number).symlink_to(device)
         (self.root / "dev" / name).touch()
 
-    def mount(self, number: str, place: Path, source: str, kind: str = "ext4") -> None:
-        where = str(place).replace(" ", "\\040")
-        self.mounts.append(f"36 25 {number} / {where} rw,noatime shared:1 - {kind} {source} rw")
+    def mount(self, number: str, mount_point: Path, source: str, kind: str = "ext4") -> None:
+        escaped = str(mount_point).replace(" ", "\\040")
+        self.mounts.append(f"36 25 {number} / {escaped} rw,noatime shared:1 - {kind} {source} rw")
         (self.root / "proc/self/mountinfo").write_text("\n".join(self.mounts) + "\n")
 
     def found(self, directory: Path | None = None) -> str:
@@ -47,23 +47,23 @@ class Machine:
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Machine:
-    made = Machine(tmp_path / "my root")
-    made.disk("sda", "8:0")
-    made.disk("sda2", "8:2", of="sda")
-    made.disk("sdb", "8:16")
-    made.disk("dm-0", "254:0", uuid="CRYPT-LUKS2-0d1f-luks", on=("sda2",))
-    made.mount("8:2", Path("/"), "/dev/sda2")
-    return made
+    fake = Machine(tmp_path / "my root")
+    fake.disk("sda", "8:0")
+    fake.disk("sda2", "8:2", of="sda")
+    fake.disk("sdb", "8:16")
+    fake.disk("dm-0", "254:0", uuid="CRYPT-LUKS2-0d1f-luks", on=("sda2",))
+    fake.mount("8:2", Path("/"), "/dev/sda2")
+    return fake
 
 
-def test_a_partition_without_encryption_is_named(machine: Machine) -> None:
+def test_unencrypted_partition_is_reported(machine: Machine) -> None:
     assert machine.found() == "/dev/sda2"
     assert machine.found(machine.root / "data/not/there/yet") == "/dev/sda2"
     machine.mount("8:16", machine.root / "data", "/dev/root")
     assert machine.found() == "/dev/sdb", "the deepest mount counts, and its real name"
 
 
-def test_a_disk_under_luks_is_not_also_below_lvm_partitions_and_raid(machine: Machine) -> None:
+def test_luks_is_detected_below_lvm_partitions_and_raid(machine: Machine) -> None:
     data = machine.root / "data"
     machine.mount("254:0", data, "/dev/mapper/luks")
     assert machine.found() == ""
@@ -79,7 +79,7 @@ def test_a_disk_under_luks_is_not_also_below_lvm_partitions_and_raid(machine: Ma
     assert machine.found() == ""
 
 
-def test_one_open_disk_among_several_is_enough(machine: Machine) -> None:
+def test_one_unencrypted_disk_among_several_is_reported(machine: Machine) -> None:
     machine.disk("dm-1", "254:1", uuid="LVM-kQ3x", on=("dm-0", "sdb"))
     (machine.root / "dev/mapper/vg-data").touch()
     machine.mount("254:1", machine.root / "data", "/dev/mapper/vg-data")
@@ -104,18 +104,18 @@ def test_btrfs_is_found_by_its_device(machine: Machine) -> None:
         ("8:99", "/dev/sdz", "ext4"),
     ],
 )
-def test_nothing_is_said_of_what_cannot_be_seen(
+def test_storage_that_cannot_be_inspected_is_not_reported(
     machine: Machine, number: str, source: str, kind: str
 ) -> None:
     machine.mount(number, machine.root / "data", source, kind)
     assert machine.found() == ""
 
 
-def test_nothing_is_said_where_there_is_no_such_tree(tmp_path: Path) -> None:
+def test_nothing_is_reported_without_proc_and_sys(tmp_path: Path) -> None:
     assert unencrypted_device(tmp_path, root=tmp_path) == ""
 
 
-def test_directories_that_their_file_system_encrypts_are_none(
+def test_directory_encrypted_by_file_system_is_not_reported(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def flags(_descriptor: int, request: int, _data: bytes) -> Any:

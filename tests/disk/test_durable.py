@@ -1,4 +1,4 @@
-"""A file is replaced whole or not at all, and is synced before it gets its name."""
+"""A file is replaced atomically, and is synced before it is renamed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from gateway.disk.durable import replacing, write_private
 
 
-def test_the_draft_is_synced_before_the_rename_and_the_directory_after_it(
+def test_temporary_file_is_synced_before_rename_and_directory_after(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, draft, synced = tmp_path / "file", tmp_path / "draft", []
@@ -26,7 +26,7 @@ def test_the_draft_is_synced_before_the_rename_and_the_directory_after_it(
     assert synced == [("draft", b"new", b"old"), (tmp_path.name, False, b"new")]
 
 
-def test_a_failure_keeps_the_old_file_and_leaves_no_draft(tmp_path: Path) -> None:
+def test_failure_keeps_old_file_and_removes_temporary_file(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(b"old")
     with pytest.raises(KeyError), replacing(path, (tmp_path / "draft").open("xb")):
@@ -34,7 +34,7 @@ def test_a_failure_keeps_the_old_file_and_leaves_no_draft(tmp_path: Path) -> Non
     assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == {"file": b"old"}
 
 
-def test_a_private_file_is_for_its_owner_and_is_never_overwritten(tmp_path: Path) -> None:
+def test_private_file_is_owner_only_and_never_overwritten(tmp_path: Path) -> None:
     path = tmp_path / "key"
     write_private(path, b"first")
     with pytest.raises(FileExistsError):

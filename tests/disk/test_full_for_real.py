@@ -1,4 +1,4 @@
-"""A real file system without room, in a mount namespace of its own that vanishes with the process."""
+"""The log on a real, full file system, in a private mount namespace that ends with the process."""
 
 from __future__ import annotations
 

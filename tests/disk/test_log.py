@@ -1,4 +1,4 @@
-"""The log keeps what it said it has, says what it lost, and stops where it cannot know."""
+"""The log keeps committed records, reports lost ones, and stops when the state of the disk is unknown."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ def make(
         lane=0,
         filesystem=filesystem,
         settings=settings,
-        notify=notify or (lambda call: call()),  # type: ignore[arg-type]  # a stand-in of the test
+        notify=notify or (lambda call: call()),  # type: ignore[arg-type]  # test double
         wall_ns=lambda: 1_700_000_000_000_000_000,
         salt=lambda: next(salts),
     )
 
 
 def opened(filesystem: FileSystem, **more: object) -> tuple[Log, list[Entry], Recovered]:
-    log, seen = make(filesystem, **more), []  # type: ignore[arg-type, var-annotated]  # a stand-in of the test
+    log, seen = make(filesystem, **more), []  # type: ignore[arg-type, var-annotated]  # test double
     recovered = log.open(lambda _, entry: seen.append(entry))
     return log, seen, recovered
 
@@ -86,7 +86,7 @@ def seqs(entries: list[Entry]) -> list[int]:
     return [entry.position[1] for entry in entries]
 
 
-def test_records_come_back_in_order_over_many_segments() -> None:
+def test_records_are_read_in_order_across_segments() -> None:
     disk = filled(40)
     log, seen, recovered = opened(disk)
     assert len(recovered.segments) > 4
@@ -109,7 +109,7 @@ def test_a_sealed_segment_is_opened_by_one_read_at_its_end() -> None:
     assert recovered.segments[0].first_time_ns == 1
 
 
-def test_what_follows_a_reopening_goes_on_in_the_same_segment() -> None:
+def test_reopened_log_appends_to_same_segment() -> None:
     disk = filled(3)
     log, _, _ = opened(disk)
     add(log, 4)
@@ -119,64 +119,65 @@ def test_what_follows_a_reopening_goes_on_in_the_same_segment() -> None:
     assert seqs(read_all(disk, log)[0]) == [1, 2, 3, 4]
 
 
-def test_a_log_cut_at_any_byte_keeps_every_whole_record_before_the_cut() -> None:
+def test_truncation_at_any_byte_keeps_all_earlier_complete_records() -> None:
     disk = filled(12)
     tail = max(disk.entries)
-    whole = bytes(disk.entries[tail].content)
+    original = bytes(disk.entries[tail].content)
     before = list(read_all(disk, opened(disk)[0])[0])
     in_tail = list(opened(disk)[1])
     others = len(before) - len(in_tail)
     assert others
     assert len(in_tail) > 3
-    for size in range(len(whole) + 1):
-        disk.entries[tail] = Inode(whole[:size])
+    for size in range(len(original) + 1):
+        disk.entries[tail] = Inode(original[:size])
         log, _, recovered = opened(disk)
-        kept = others + sum(entry.end <= size for entry in in_tail)
+        surviving = others + sum(entry.end <= size for entry in in_tail)
         entries, damage = read_all(disk, log)
-        assert seqs(entries) == list(range(1, kept + 1)), size
+        assert seqs(entries) == list(range(1, surviving + 1)), size
         assert not damage
         ends = {HEADER_BYTES, *(entry.end for entry in in_tail)}
         assert bool(recovered.cuts) == (size not in ends), size
         if log.segments():
-            assert add(log, 100) is not None  # and it can go on
+            assert add(log, 100) is not None  # appending still works
             log.writer.step()
             assert log.writer.committed == (1, 100)
-            assert [entry.position[1] for entry in read_all(disk, log)[0]] == [*range(1, kept + 1), 100]
+            assert [entry.position[1] for entry in read_all(disk, log)[0]] == [*range(1, surviving + 1), 100]
         log.close()
         disk.entries = {path: inode for path, inode in disk.entries.items() if path <= tail}
 
 
-def flips(whole: bytes) -> list[bytes]:
+def flips(original: bytes) -> list[bytes]:
     return [
-        whole[: bit // 8] + bytes([whole[bit // 8] ^ (1 << bit % 8)]) + whole[bit // 8 + 1 :]
-        for bit in range(len(whole) * 8)
+        original[: bit // 8] + bytes([original[bit // 8] ^ (1 << bit % 8)]) + original[bit // 8 + 1 :]
+        for bit in range(len(original) * 8)
     ]
 
 
-def test_any_flipped_bit_in_the_tail_costs_only_the_record_it_is_in() -> None:
+def test_flipped_bit_in_tail_loses_only_its_record() -> None:
     disk = filled(4, settings=LogSettings())
     path = max(disk.entries)
-    whole = bytes(disk.entries[path].content)
+    original = bytes(disk.entries[path].content)
     _, originals, _ = opened(disk)
-    for bit, content in enumerate(flips(whole)):
+    for bit, content in enumerate(flips(original)):
         disk.entries[path].content = bytearray(content)
         log, _, recovered = opened(disk)
         entries, _ = read_all(disk, log)
         hit = [entry.position[1] for entry in originals if entry.offset <= bit // 8 < entry.end]
         expected = [seq for seq in (1, 2, 3, 4) if seq not in hit]
         assert seqs(entries) == expected, bit
-        told = [*recovered.cuts, *recovered.damage, *recovered.holes]
-        assert len(told) == bool(hit or bit // 8 < HEADER_BYTES - 20), bit  # the rest of the header is zeros
+        reported = [*recovered.cuts, *recovered.damage, *recovered.holes]
+        # the rest of the header is zeros
+        assert len(reported) == bool(hit or bit // 8 < HEADER_BYTES - 20), bit
         log.close()
 
 
-def test_any_flipped_bit_in_a_sealed_segment_costs_only_the_record_it_is_in() -> None:
+def test_flipped_bit_in_sealed_segment_loses_only_its_record() -> None:
     disk = filled(12)
     path = min(disk.entries)
-    whole = bytes(disk.entries[path].content)
+    original = bytes(disk.entries[path].content)
     originals = list(read_all(disk, opened(disk)[0])[0])
     count = opened(disk)[2].segments[0].records
-    for bit, content in enumerate(flips(whole)):
+    for bit, content in enumerate(flips(original)):
         disk.entries[path].content = bytearray(content)
         log, _, _ = opened(disk)
         entries, damage = read_all(disk, log)
@@ -191,20 +192,18 @@ def test_any_flipped_bit_in_a_sealed_segment_costs_only_the_record_it_is_in() ->
 
 @settings(deadline=None)
 @given(at=st.integers(0, 900), junk=st.binary(max_size=200), length=st.integers(0, 300))
-def test_junk_anywhere_never_makes_a_record_nor_an_unexpected_error(
-    at: int, junk: bytes, length: int
-) -> None:
+def test_junk_never_yields_a_record_or_unexpected_error(at: int, junk: bytes, length: int) -> None:
     disk = filled(12, settings=LogSettings())
     inode = disk.entries[max(disk.entries)]
     inode.content[at : at + length] = junk
     log, _seen, _ = opened(disk)
-    found = seqs(read_all(disk, log)[0])
-    assert found == sorted(set(found))
-    assert all(seq in found for seq in range(1, 13) if HEADER_BYTES + seq * (OVERHEAD_BYTES + 7) <= at)
+    numbers = seqs(read_all(disk, log)[0])
+    assert numbers == sorted(set(numbers))
+    assert all(seq in numbers for seq in range(1, 13) if HEADER_BYTES + seq * (OVERHEAD_BYTES + 7) <= at)
     log.close()
 
 
-def test_a_record_of_another_segment_is_not_taken_for_one_of_this() -> None:
+def test_record_from_another_segment_is_rejected() -> None:
     disk = filled(1)
     path = max(disk.entries)
     disk.entries[path].content += encode(1, (1, 2), 9, 2, b"body 2", salt=5)
@@ -213,13 +212,13 @@ def test_a_record_of_another_segment_is_not_taken_for_one_of_this() -> None:
     assert recovered.cuts[0].after == (1, 1)
 
 
-def test_a_record_inside_a_damaged_one_is_not_taken_for_one_of_its_own() -> None:
+def test_record_embedded_in_damaged_record_is_ignored() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     add(log, 1)
     add(log, 2)
     salt = log.segments()[0].salt
-    add(log, 3, encode(1, (1, 1), 9, 1, b"body 1", salt))  # somebody journals our own bytes
+    add(log, 3, encode(1, (1, 1), 9, 1, b"body 1", salt))  # a body that contains an encoded log record
     add(log, 4)
     log.close()
     content = disk.entries[max(disk.entries)].content
@@ -230,7 +229,7 @@ def test_a_record_inside_a_damaged_one_is_not_taken_for_one_of_its_own() -> None
 
 
 @pytest.mark.parametrize("length", [1, OVERHEAD_BYTES - 1, OVERHEAD_BYTES, OVERHEAD_BYTES + 1])
-def test_a_hole_of_any_length_in_the_last_write_costs_nothing_behind_it(length: int) -> None:
+def test_hole_in_last_write_loses_no_later_records(length: int) -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     add(log, 1)
@@ -240,13 +239,13 @@ def test_a_hole_of_any_length_in_the_last_write_costs_nothing_behind_it(length: 
     (inode,) = disk.entries.values()
     inode.content[end_of_first:end_of_first] = b"?" * length
     for _ in range(2):
-        log, seen, found = opened(disk)
+        log, seen, recovered = opened(disk)
         assert seqs(seen) == [1, 2]
-        assert len(found.holes) + len(found.damage) <= 1
+        assert len(recovered.holes) + len(recovered.damage) <= 1
     assert seqs(read_all(disk, log)[0]) == [1, 2]
 
 
-def test_a_full_disk_keeps_what_waits_and_goes_on_when_there_is_room() -> None:
+def test_full_disk_keeps_pending_records_and_resumes_when_space_is_free() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     receipts = [add(log, seq) for seq in range(1, 4)]
@@ -260,7 +259,8 @@ def test_a_full_disk_keeps_what_waits_and_goes_on_when_there_is_room() -> None:
     assert not log.writer.step()
     assert [receipt.is_committed() for receipt in receipts] == [True] * 3 + [False] * 2
     assert seqs(read_all(disk, log)[0]) == [1, 2, 3]
-    assert bytes(disk.entries[max(disk.entries)].content)[-6:] == b"body 3"  # the rest was taken back
+    # the partial write was rolled back
+    assert bytes(disk.entries[max(disk.entries)].content)[-6:] == b"body 3"
     disk.room = None
     assert log.writer.step()
     assert log.writer.state is State.RUNNING
@@ -269,11 +269,11 @@ def test_a_full_disk_keeps_what_waits_and_goes_on_when_there_is_room() -> None:
     assert seqs(read_all(disk, opened(disk)[0])[0]) == [1, 2, 3, 4, 5]
 
 
-def test_a_disk_that_fills_up_at_every_byte_loses_nothing_over_segment_ends() -> None:
-    for room in range(0, 1600, 7):
+def test_disk_full_at_any_offset_loses_nothing_across_segments() -> None:
+    for free_bytes in range(0, 1600, 7):
         disk = FaultyFileSystem()
         log, _, _ = opened(disk)
-        disk.room = room
+        disk.room = free_bytes
         for seq in range(1, 21):
             add(log, seq)
             if seq % 3 == 0:
@@ -281,8 +281,8 @@ def test_a_disk_that_fills_up_at_every_byte_loses_nothing_over_segment_ends() ->
         log.writer.step()
         durable = seqs(read_all(disk, log)[0])
         assert durable == list(range(1, len(durable) + 1))
-        again = opened(disk.after_crash(room))[0]  # power lost while full
-        assert again.end[1] >= log.writer.committed[1]
+        reopened = opened(disk.after_crash(free_bytes))[0]  # power lost while full
+        assert reopened.end[1] >= log.writer.committed[1]
         disk.room = None
         assert log.writer.step()
         log.close()
@@ -291,17 +291,17 @@ def test_a_disk_that_fills_up_at_every_byte_loses_nothing_over_segment_ends() ->
         assert not recovered.cuts
 
 
-def test_closing_on_a_full_disk_says_that_something_was_not_written() -> None:
+def test_closing_on_full_disk_reports_unwritten_data() -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     disk.room = 10
     add(log, 1)
-    with pytest.raises(StorageFull, match="no room for the last"):
+    with pytest.raises(StorageFull, match="no space left for the last"):
         log.close()
 
 
 @pytest.mark.parametrize("what", ["sync_error", "write_error"])
-def test_a_failed_sync_or_write_stops_the_log_for_good(what: str) -> None:
+def test_failed_sync_or_write_stops_log_permanently(what: str) -> None:
     disk = FaultyFileSystem()
     log, _, _ = opened(disk)
     failures: list[StorageError] = []
@@ -315,7 +315,7 @@ def test_a_failed_sync_or_write_stops_the_log_for_good(what: str) -> None:
     syncs = disk.syncs
     with pytest.raises(StorageError, match="check the disk"):
         add(log, 3)
-    assert disk.syncs == syncs  # never tried again as if nothing had happened
+    assert disk.syncs == syncs  # a failed sync is never retried
     assert (first.is_committed(), second.is_committed()) == (True, False)
     assert len(failures) == 1
     assert log.writer.state is State.FAILED
@@ -325,7 +325,7 @@ def test_a_failed_sync_or_write_stops_the_log_for_good(what: str) -> None:
     assert after.end >= (1, 1)
 
 
-def test_records_must_rise_and_fit() -> None:
+def test_positions_must_increase_and_bodies_must_fit() -> None:
     log, _, _ = opened(FaultyFileSystem())
     with pytest.raises(InvariantError):
         log.append(1, (1, 1), 9, 0, b"no segment yet")
@@ -338,12 +338,12 @@ def test_records_must_rise_and_fit() -> None:
     log.append(2, (1, 5), 0, 0, b"a control record may repeat a position")
 
 
-def test_a_newer_format_is_refused_and_left_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_newer_format_is_rejected_and_left_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.disk.segment.version_to_write", lambda _: FORMAT + 1)
     disk = filled(1)
     monkeypatch.undo()
     content = bytes(disk.entries[max(disk.entries)].content)
-    with pytest.raises(StorageError, match=f"log format {FORMAT + 1}, this program reads 1 to {FORMAT}"):
+    with pytest.raises(StorageError, match=f"log format {FORMAT + 1}, this version reads 1 to {FORMAT}"):
         opened(disk)
     assert bytes(disk.entries[max(disk.entries)].content) == content
 
@@ -364,35 +364,35 @@ def drain(calls: queue.Queue[Callable[[], None]], until: Callable[[], bool]) -> 
         calls.get(timeout=patience(10))()
 
 
-def test_many_records_share_one_sync_on_the_real_thread_and_the_real_disk(tmp_path: Path) -> None:
+def test_many_records_share_one_sync_with_real_thread_and_disk(tmp_path: Path) -> None:
     calls: queue.Queue[Callable[[], None]] = queue.Queue()
     settings = LogSettings(commit_interval_ms=5)
     log, _, _ = opened(RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings, notify=calls.put)
     log.start()
-    told: list[int] = []
+    committed: list[int] = []
     receipts = []
     for seq in range(1, 1001):
         receipt = add(log, seq)
-        receipt.on_commit(lambda seq=seq: told.append(seq))  # type: ignore[misc]  # a stand-in of the test
+        receipt.on_commit(lambda seq=seq: committed.append(seq))  # type: ignore[misc]  # test double
         receipts.append(receipt)
     drain(calls, receipts[-1].is_committed)
-    assert told == list(range(1, 1001))
+    assert committed == list(range(1, 1001))
     assert log.writer.commits < 100
     log.close()
     log.close()
-    again, _, _ = opened(RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings)
-    assert seqs(read_all(RealFileSystem(), again)[0]) == list(range(1, 1001))
-    again.close()
+    reopened, _, _ = opened(RealFileSystem(), directory=tmp_path / "a" / "b", settings=settings)
+    assert seqs(read_all(RealFileSystem(), reopened)[0]) == list(range(1, 1001))
+    reopened.close()
 
 
-def test_what_is_put_in_within_one_turn_shares_one_sync_without_an_interval(tmp_path: Path) -> None:
+def test_records_of_one_loop_iteration_share_one_sync_without_interval(tmp_path: Path) -> None:
     calls: queue.Queue[Callable[[], None]] = queue.Queue()
     settings = LogSettings(commit_interval_ms=0, waits_for_turn=True)
     log, _, _ = opened(RealFileSystem(), directory=tmp_path, settings=settings, notify=calls.put)
     log.start()
     for first in (1, 101, 201):
         receipts = [add(log, first)]
-        time.sleep(0.01)  # a thread that was woken too early would begin here
+        time.sleep(0.01)  # a writer thread that was woken too early would start here
         receipts += [add(log, seq) for seq in range(first + 1, first + 100)]
         drain(calls, receipts[-1].is_committed)
         assert all(receipt is receipts[0] for receipt in receipts)
@@ -400,8 +400,10 @@ def test_what_is_put_in_within_one_turn_shares_one_sync_without_an_interval(tmp_
     log.close()
 
 
-def test_room_that_is_taken_ahead_looks_like_no_loss_wherever_the_power_goes() -> None:
-    """Zeros behind the last write, a segment sealed in front of them, and a disk without that much room."""
+def test_preallocated_space_is_not_reported_as_damage_after_power_cut() -> None:
+    """Covers zeros after the last write, a segment sealed before them, and a disk too small
+    to preallocate.
+    """
     ahead = msgspec.structs.replace(SMALL, reserve_bytes=400)
     step, is_over = 0, False
     while not is_over:
@@ -421,14 +423,14 @@ def test_room_that_is_taken_ahead_looks_like_no_loss_wherever_the_power_goes() -
         disk = disk.after_crash(step)
         log, _, recovered = opened(disk, settings=ahead)
         assert recovered.damage == [], step
-        found, damage = read_all(disk, log)
+        entries, damage = read_all(disk, log)
         assert damage == [], step
-        assert seqs(found)[:acknowledged] == list(range(1, acknowledged + 1)), step
-    assert acknowledged < 15  # the disk was full before
+        assert seqs(entries)[:acknowledged] == list(range(1, acknowledged + 1)), step
+    assert acknowledged < 15  # the disk filled up before the last record
 
 
 @pytest.mark.parametrize("error", [0, errno.EOPNOTSUPP])
-def test_a_real_disk_takes_room_ahead_where_it_can(
+def test_real_disk_preallocates_space_if_supported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: int
 ) -> None:
     def refuse(*_: object) -> None:
@@ -444,32 +446,32 @@ def test_a_real_disk_takes_room_ahead_where_it_can(
     sizes = [segment.path.stat().st_size for segment in log.segments()]
     if not error:
         assert sizes[-1] > log.segments()[-1].committed
-    again, _, recovered = opened(RealFileSystem(), directory=tmp_path, settings=ahead)  # as after a kill
+    reopened, _, recovered = opened(RealFileSystem(), directory=tmp_path, settings=ahead)  # as after a kill
     assert recovered.damage == []
-    assert seqs(read_all(RealFileSystem(), again)[0]) == list(range(1, 101))
-    add(again, 101)
-    again.close()
-    assert [one.path.stat().st_size for one in again.segments()] == [
-        one.committed for one in again.segments()
+    assert seqs(read_all(RealFileSystem(), reopened)[0]) == list(range(1, 101))
+    add(reopened, 101)
+    reopened.close()
+    assert [segment.path.stat().st_size for segment in reopened.segments()] == [
+        segment.committed for segment in reopened.segments()
     ]
 
 
-def test_a_callback_that_raises_does_not_rob_the_others() -> None:
+def test_failing_callback_does_not_prevent_other_callbacks() -> None:
     calls: list[Callable[[], None]] = []
     log, _, _ = opened(FaultyFileSystem(), notify=calls.append)
     receipt = add(log, 1)
-    told: list[str] = []
-    receipt.on_commit(lambda: 1 / 0)  # type: ignore[arg-type, return-value]  # a stand-in of the test
-    receipt.on_commit(lambda: told.append("second"))
+    called: list[str] = []
+    receipt.on_commit(lambda: 1 / 0)  # type: ignore[arg-type, return-value]  # test double
+    receipt.on_commit(lambda: called.append("second"))
     log.writer.step()
     with pytest.raises(ZeroDivisionError):
         calls.pop(0)()
     calls.pop(0)()
-    assert told == ["second"]
+    assert called == ["second"]
 
 
-def test_full_and_back_on_the_real_thread() -> None:
-    disk, calls = FaultyFileSystem(), queue.Queue()  # type: ignore[var-annotated]  # a stand-in of the test
+def test_writer_thread_recovers_from_full_disk() -> None:
+    disk, calls = FaultyFileSystem(), queue.Queue()  # type: ignore[var-annotated]  # test double
     log, _, _ = opened(disk, notify=calls.put)
     disk.room = 10
     log.start()
@@ -487,9 +489,9 @@ def test_full_and_back_on_the_real_thread() -> None:
     assert log.writer.state is State.CLOSED
 
 
-def test_a_second_process_is_kept_out(tmp_path: Path) -> None:
-    held = RealFileSystem().lock(tmp_path / "lock")
-    with pytest.raises(StorageError, match="another process holds it"):
+def test_second_process_is_locked_out(tmp_path: Path) -> None:
+    lock = RealFileSystem().lock(tmp_path / "lock")
+    with pytest.raises(StorageError, match="locked by another process"):
         RealFileSystem().lock(tmp_path / "lock")
-    held.close()
+    lock.close()
     RealFileSystem().lock(tmp_path / "lock").close()

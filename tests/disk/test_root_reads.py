@@ -1,4 +1,4 @@
-"""Commands that root runs do not read for the gateway's user what that user may not read."""
+"""Commands run by root do not give the gateway's user access to files that this user cannot read."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def back_up(top: Path) -> tuple[set[str], dict[str, str]]:
     return {item.name for item in manifest.files}, dict(saved.head.secrets)
 
 
-def test_backup_has_roots_files_and_names_the_users_links(top: Path) -> None:
+def test_backup_includes_root_files_and_reports_denied_user_links(top: Path) -> None:
     (top / "config/gateway.yaml").chmod(0o600)
     (top / "public").write_text("for all")
     link(top / "config/public", top / "public")
@@ -69,14 +69,14 @@ def test_backup_has_roots_files_and_names_the_users_links(top: Path) -> None:
     assert left_out == {"file": DENIED, "folder/": DENIED}
 
 
-def test_backup_names_a_file_that_the_configuration_only_points_to(top: Path) -> None:
+def test_backup_reports_denied_file_referenced_by_configuration(top: Path) -> None:
     path = top / "private/file.yaml"
     (top / "config/gateway.yaml").write_text(f"{MAIN}uplinks: {{a: {{password_file: {path}}}}}\n")
     assert back_up(top)[1] == {str(path): DENIED}
 
 
 @pytest.mark.parametrize("target", ["private", "private/file.yaml"])
-def test_backup_refuses_a_link_in_the_state(top: Path, target: str) -> None:
+def test_backup_rejects_link_in_state_directory(top: Path, target: str) -> None:
     link(top / "state/linked", top / target)
     with pytest.raises(GatewayError, match=f"state/linked: .*{DENIED}"):
         back_up(top)
@@ -98,14 +98,14 @@ def test_backup_does_not_write_through_a_link(top: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["../private/file.yaml", "linked.yaml", "credentials/password"])
-def test_backup_refuses_an_include_that_only_root_can_read(top: Path, name: str) -> None:
+def test_backup_rejects_include_that_only_root_can_read(top: Path, name: str) -> None:
     link(top / "config/linked.yaml", top / "private/file.yaml")
     (top / "config/gateway.yaml").write_text(f"{MAIN}include: [{name}]\n")
     with pytest.raises(GatewayError, match=DENIED):
         back_up(top)
 
 
-def test_support_names_a_linked_file(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_support_archive_reports_denied_linked_file(top: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("STATE_DIRECTORY", str(top / "state"))
     monkeypatch.setenv("PATH", "")  # no system commands
     (top / "config/gateway.yaml").unlink()

@@ -35,7 +35,7 @@ S = 1_000_000_000
 
 
 def read_fragments(count: int, *, gap_ns: int) -> tuple[Answered | Failed, int]:
-    """Return how and when a DNP3 read ends whose response has `count` fragments."""
+    """Return the result and end time of a DNP3 read whose response has `count` fragments."""
     session = master.MasterSession()
     session.connected(0)
     session.ask(master.Request(function=Function.READ), token="read")
@@ -64,7 +64,7 @@ def test_dnp3_fragments_are_capped() -> None:
     assert isinstance(read_fragments(master.FRAGMENTS_MAX + 1, gap_ns=1)[0], Failed)
 
 
-def test_a_dnp3_file_without_progress_is_given_up() -> None:
+def test_stalled_dnp3_file_transfer_is_aborted() -> None:
     class Stalled(Download):
         def take(self, answered: Answered) -> master.Request:
             return self.begin()
@@ -87,23 +87,23 @@ def test_a_dnp3_file_without_progress_is_given_up() -> None:
 
 @reaches("drivers.iec104.inquiry.INTERROGATION_TIMEOUTS_MAX")
 def test_an_iec104_interrogation_with_endless_values_ends() -> None:
-    faults: list[str] = []
+    errors: list[str] = []
     inquiries = Inquiries(
         send=lambda _: "",
         began=lambda _: None,
-        ended=lambda _, fault: faults.append(fault),
+        ended=lambda _, fault: errors.append(fault),
         timeout_ns=60 * S,
     )
     inquiries.ask(interrogation(), 0)
     for second in range(0, 1201, 30):
-        assert not faults
+        assert not errors
         inquiries.heard(second * S)
         inquiries.on_deadline(second * S)
-    assert faults == ["no termination in time"]
+    assert errors == ["timed out waiting for termination"]
 
 
 def probe_responses(cause: int) -> int:
-    """Return how many ASDUs a probe with a timeout of 5 s takes from a station that sends one every 2 s."""
+    """Return how many ASDUs a probe with a 5 s timeout receives from a station that sends one every 2 s."""
 
     async def scene() -> int:
         link = Iec104Link.model_validate({"driver": "iec104", "host": "127.0.0.1:2404"})
@@ -163,7 +163,7 @@ def test_a_j1939_receiver_cannot_keep_a_transfer_open(packets: int) -> None:
     number, _ = sender.send(0xEF00, bytes(100), destination=2, now_ns=0)
     clear = Control(kind=Kind.CLEAR_TO_SEND, pgn=0xEF00, packets=packets, first=1)
     outcomes = {second: sender.control(clear, 2, second * S, is_extended=False) for second in range(100)}
-    assert outcomes[62] == [NotSent(number, "the device did not take the whole message in time")]
+    assert outcomes[62] == [NotSent(number, "the device did not accept the complete message in time")]
     assert not sender.is_busy(2)
 
 
@@ -195,7 +195,7 @@ def board(respond: Callable[[Any], dict[str, object]]) -> Any:
 
 
 @reaches("gateway.core.transfer_time.BEHIND_S_MAX")
-def test_a_board_that_trickles_or_goes_back_is_given_up() -> None:
+def test_board_transfer_that_trickles_or_rewinds_is_aborted() -> None:
     def trickle(_body: object) -> dict[str, object]:
         return {"data": b"x", "len": 100_000}
 
@@ -208,7 +208,7 @@ def test_a_board_that_trickles_or_goes_back_is_given_up() -> None:
         run(images._send(going_back, bytes(1000), b"", 0, lambda _: None))
 
 
-def test_a_board_on_a_slow_line_delivers_a_large_buffer() -> None:
+def test_board_on_slow_connection_delivers_large_buffer() -> None:
     slow = board(lambda _: {"data": bytes(60), "len": 54_000})
     assert run(agent_client.AgentClient(slow).read_buffer(1)) == bytes(54_000)
 
@@ -216,7 +216,7 @@ def test_a_board_on_a_slow_line_delivers_a_large_buffer() -> None:
 @reaches("firmware_bridge.files.FILE_BYTES_MAX", "firmware_bridge.agent_client.BUFFER_BYTES_MAX")
 def test_the_files_and_buffers_of_a_board_are_capped() -> None:
     huge = board(lambda _: {"data": b"x", "len": 1 << 30})
-    with pytest.raises(files.FileFault, match="at most"):
+    with pytest.raises(files.FileFault, match="the limit is"):
         run(files.read_file(huge, "log"))
     with pytest.raises(RemoteProtocolError, match="expected at most"):
         run(agent_client.AgentClient(huge).read_buffer(1))

@@ -1,4 +1,4 @@
-"""`gateway validate iec104` and `dnp3`: frames that somebody wrote down as hexadecimal digits."""
+"""`gateway validate iec104` and `dnp3` check frames that are written as hexadecimal digits."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ START_DT, MEASURED = "68 04 07 00 00 00", "68 12 00 00 00 00 0d 01 03 00 01 00 1
 
 
 def told(verdict: Verdict) -> list[str]:
-    return [f"{one.line} {one.place}: found {one.found}, expected {one.expected}" for one in verdict.findings]
+    return [
+        f"{finding.line} {finding.place}: found {finding.found}, expected {finding.expected}"
+        for finding in verdict.findings
+    ]
 
 
 @pytest.mark.parametrize(
@@ -25,12 +28,12 @@ def told(verdict: Verdict) -> list[str]:
     [START_DT, START_DT.replace(" ", ""), "0x68,0x04,0x07,0x00,0x00,0x00", f"# so\n\n{START_DT} # this",
      "12:00:01.250Z > STARTDT act  [680407000000]", f"\ufeff{START_DT}\r\n"],
 )  # fmt: skip
-def test_digits_are_read_as_people_write_them(text: str) -> None:
+def test_common_hex_notations_are_accepted(text: str) -> None:
     verdict = validate_iec104(text.encode())
     assert (verdict.findings, verdict.summary) == ((), "1 frame: STARTDT act")
 
 
-def test_a_frame_alone_is_put_into_words() -> None:
+def test_single_frame_is_described() -> None:
     assert "M_ME_NC_1 spontaneous, station 1: 1301 788 good" in validate_iec104(MEASURED.encode()).summary
     assert validate_iec104(f"{START_DT} {MEASURED}\n{MEASURED}".encode()).summary == "3 frames"
 
@@ -40,27 +43,31 @@ def test_a_frame_alone_is_put_into_words() -> None:
     [
         ("hello", "1 : found 'hello', expected octets as hexadecimal digits"),
         ("67 04 07 00 00 00", "1 frame: found 67 04 07 00 00 00, expected it to start with 68"),
-        ("68 04 07", "1 : found 3 octets at the end, expected a whole frame"),
+        ("68 04 07", "1 : found 3 trailing octets, expected a complete frame"),
         ("68 05 01 00 00 00 00", "1 length: found 5, expected 4: only I frames have an ASDU"),
         ("68 04 0f 00 00 00", "1 U frame: found control octet 0x0f, expected exactly one function"),
         (MEASURED.replace("0d 01", "0d 02"), "1 "),
-        (MEASURED.replace("0d 01", "c8 01"), "1 type: found 200, expected one of the standard"),
-        (MEASURED.replace("01 03 00", "01 3f 00"), "1 cause: found 63, expected one of the standard"),
+        (MEASURED.replace("0d 01", "c8 01"), "1 type: found 200, expected a type defined by the standard"),
+        (
+            MEASURED.replace("01 03 00", "01 3f 00"),
+            "1 cause: found 63, expected a cause defined by the standard",
+        ),
     ],
 )
-def test_faults_of_iec_104_are_named(frame: str, expected: str) -> None:
-    found = told(validate_iec104(frame.encode()))
-    assert len(found) == 1, found
-    assert found[0].startswith(expected)
+def test_iec104_errors_are_reported(frame: str, expected: str) -> None:
+    findings = told(validate_iec104(frame.encode()))
+    assert len(findings) == 1, findings
+    assert findings[0].startswith(expected)
 
 
 def lines(fragment: bytes) -> list[bytes]:
     return [
-        data_frame(from_master=True, destination=1, source=10, segment=one) for one in segments(fragment, 0)
+        data_frame(from_master=True, destination=1, source=10, segment=segment)
+        for segment in segments(fragment, 0)
     ]
 
 
-def test_frames_of_dnp3_are_right_as_the_gateway_sends_them() -> None:
+def test_dnp3_frames_sent_by_gateway_are_valid() -> None:
     long = CLASS_0[:2] + CLASS_0[2:] * 200  # several frames
     text = "\n".join(frame.hex(" ") for frame in (*lines(CLASS_0), *lines(long)))
     verdict = validate_dnp3(text.encode())
@@ -69,19 +76,19 @@ def test_frames_of_dnp3_are_right_as_the_gateway_sends_them() -> None:
 
 
 @given(st.integers(0, len(lines(CLASS_0)[0]) - 1), st.integers(1, 255))
-def test_any_changed_octet_of_dnp3_is_found(at: int, change: int) -> None:
+def test_any_changed_dnp3_octet_is_detected(at: int, change: int) -> None:
     frame = bytearray(lines(CLASS_0)[0])
     frame[at] ^= change
     assert len(validate_dnp3(frame.hex().encode()).findings) == 1
 
 
-def test_faults_within_a_fragment_of_dnp3_are_named() -> None:
-    found = told(validate_dnp3(lines(CLASS_0[:-1])[0].hex().encode()))
-    assert len(found) == 1, found
+def test_error_within_dnp3_fragment_is_reported() -> None:
+    findings = told(validate_dnp3(lines(CLASS_0[:-1])[0].hex().encode()))
+    assert len(findings) == 1, findings
 
 
 @given(st.one_of(st.binary(), st.text(st.sampled_from("0123456789abcdef \n")).map(str.encode)))
-def test_whatever_the_bytes_there_is_a_verdict(data: bytes) -> None:
+def test_any_input_yields_a_verdict(data: bytes) -> None:
     for start in (b"", b"68 12 ", b"05 64 05 c0 01 00 0a 00 e0 8c "):
         assert isinstance(validate_iec104(start + data).summary, str)
         assert isinstance(validate_dnp3(start + data).summary, str)

@@ -70,7 +70,7 @@ REQUESTS = {
 
 
 class Intake:
-    """Stores a message once `is_open` is set."""
+    """A fake intake that accepts a message once `is_open` is set."""
 
     def __init__(self) -> None:
         self.is_open = asyncio.Event()
@@ -91,14 +91,14 @@ class Peers(ExitStack):
         self.listener = listener
 
     async def connect(self, host: str = "127.0.0.1") -> socket.socket:
-        one = self.enter_context(socket.socket())
-        one.bind((host, 0))
-        one.setblocking(False)
-        await asyncio.get_running_loop().sock_connect(one, self.listener.bound)
-        return one
+        sock = self.enter_context(socket.socket())
+        sock.bind((host, 0))
+        sock.setblocking(False)
+        await asyncio.get_running_loop().sock_connect(sock, self.listener.bound)
+        return sock
 
     async def scan(self, count: int) -> None:
-        """Leave silent connections open, and wait until the listener has decided on all of them."""
+        """Open `count` idle connections, and wait until the listener has accepted or rejected all of them."""
 
         def seen() -> int:
             return self.listener.load().connections + self.listener.load().turned_away
@@ -109,16 +109,16 @@ class Peers(ExitStack):
         await until(lambda: seen() >= before + count)
 
 
-async def read(one: socket.socket) -> bytes:
+async def read(sock: socket.socket) -> bytes:
     try:
-        return await asyncio.get_running_loop().sock_recv(one, 4096)
+        return await asyncio.get_running_loop().sock_recv(sock, 4096)
     except ConnectionError:
         return b""
 
 
-async def ask(one: socket.socket, request: bytes) -> bytes:
-    one.send(request)
-    return await read(one)
+async def ask(sock: socket.socket, request: bytes) -> bytes:
+    sock.send(request)
+    return await read(sock)
 
 
 @asynccontextmanager
@@ -152,7 +152,7 @@ def server_of(protocol: str, folder: Path) -> Any:
 
 
 def valid(listener: Listener) -> int:
-    return sum(one.is_valid for one in listener.connections)
+    return sum(connection.is_valid for connection in listener.connections)
 
 
 @reaches("gateway.aio.listener.CONNECTIONS_MAX")
@@ -179,8 +179,8 @@ def test_a_new_client_replaces_the_longest_idle_one_with_its_first_request(
     async def main() -> None:
         async with server_of(protocol, tmp_path) as peers:
             first, second = await peers.connect(), await peers.connect()
-            for one in (first, second, first):
-                assert await ask(one, REQUESTS[protocol])
+            for sock in (first, second, first):
+                assert await ask(sock, REQUESTS[protocol])
             await peers.scan(10)
             assert valid(peers.listener) == 2
             assert await ask(await peers.connect(), REQUESTS[protocol])
@@ -221,7 +221,7 @@ def test_a_sender_that_waits_for_its_acknowledgement_is_not_evicted(keys: dict[s
     asyncio.run(main())
 
 
-def test_a_silent_connection_above_the_limit_is_closed_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_connection_above_limit_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.aio.listener._RESERVE_CHECK_S", 0.01)
 
     async def main() -> None:
@@ -229,10 +229,10 @@ def test_a_silent_connection_above_the_limit_is_closed_in_time(monkeypatch: pyte
         async with mllp(clock=clock, connections=1) as peers:
             sender = await peers.connect()
             assert await ask(sender, REQUESTS["hl7"])
-            silent = await peers.connect(SCANNER)
+            idle = await peers.connect(SCANNER)
             await until(lambda: peers.listener.load().connections == 2)
             clock.now_ns += FIRST_REQUEST_NS
-            assert await read(silent) == b""
+            assert await read(idle) == b""
             assert await ask(sender, REQUESTS["hl7"])
 
     asyncio.run(main())
@@ -247,10 +247,10 @@ def test_a_scanner_at_mllp_is_logged_once_per_reason(caplog: pytest.LogCaptureFi
             await peers.scan(20)
 
     asyncio.run(main())
-    assert len([one for one in caplog.records if one.levelno >= logging.WARNING]) == 3
+    assert len([record for record in caplog.records if record.levelno >= logging.WARNING]) == 3
 
 
-def test_opcua_channels_without_a_session_make_room(tmp_path: Path) -> None:
+def test_opcua_channels_without_session_are_evicted(tmp_path: Path) -> None:
     asyncua = pytest.importorskip("asyncua")
 
     async def main() -> None:
@@ -262,22 +262,22 @@ def test_opcua_channels_without_a_session_make_room(tmp_path: Path) -> None:
             quiet.set_password(USER[1])
             await quiet.connect()
             channels = [asyncua.Client(url_of(server)) for _ in range(CONNECTIONS_MAX - 1)]
-            for one in channels:
-                await one.connect_socket()
-                await one.send_hello()
-                await one.open_secure_channel()
+            for channel in channels:
+                await channel.connect_socket()
+                await channel.send_hello()
+                await channel.open_secure_channel()
             assert valid(server.listener) == 1
             clock.now_ns += FIRST_REQUEST_NS
             async with asyncua.Client(url_of(server), timeout=patience(20)):
                 assert valid(server.listener) == 2
             await quiet.disconnect()
-            for one in channels:
-                one.disconnect_socket()
+            for channel in channels:
+                channel.disconnect_socket()
 
     asyncio.run(main())
 
 
-def test_silent_connections_do_not_lock_clients_out_of_a_cluster() -> None:
+def test_idle_connections_do_not_lock_clients_out_of_cluster() -> None:
     class Member:
         def leader(self) -> int:
             return 1
@@ -287,7 +287,7 @@ def test_silent_connections_do_not_lock_clients_out_of_a_cluster() -> None:
             Identity("plant", 1), "127.0.0.1", 0, household=Member(), memory=None, clock=SystemClock()
         )
         async with started(incoming.listener.serve(), lambda: incoming.listener) as peers:
-            for _ in range(3):  # each below the backlog of the socket
+            for _ in range(3):  # each batch is smaller than the socket's backlog
                 await peers.scan(97)
             assert await ask(await peers.connect(), encode_frame(Greeting(1, "plant")))
             assert (incoming.clients, valid(incoming.listener)) == (1, 1)
@@ -297,37 +297,37 @@ def test_silent_connections_do_not_lock_clients_out_of_a_cluster() -> None:
 
 @reaches("gateway.cluster.storage.sites.wire.line_session.UNACCEPTED_BYTES_MAX")
 def test_a_site_that_is_not_accepted_cannot_send_much() -> None:
-    theirs, ours = line_session.LineSession(), line_session.LineSession()
-    ours.is_accepted = False
-    theirs.greet(Hello(VERSION, "x" * 200_000, "south", "line"))
+    remote, local = line_session.LineSession(), line_session.LineSession()
+    local.is_accepted = False
+    remote.greet(Hello(VERSION, "x" * 200_000, "south", "line"))
 
     def send_all() -> None:
         for _ in range(100):
-            for data in theirs.to_send(0):
-                ours.receive(data, 0)
-            theirs.sent(0)
+            for data in remote.to_send(0):
+                local.receive(data, 0)
+            remote.sent(0)
 
     with pytest.raises(RemoteProtocolError, match="more than 65536 bytes"):
         send_all()
 
 
-def test_a_silent_dicom_caller_makes_room_and_an_association_does_not() -> None:
+def test_idle_dicom_caller_is_evicted_but_association_is_not() -> None:
     table, second_ns = Associations(2, per_caller=2), 1_000_000_000
-    near, far = socket.socketpair()
-    with near, far, socket.socket() as unused:
+    near, remote = socket.socketpair()
+    with near, remote, socket.socket() as unused:
         assert table.admit(1, unused, "modality", 0)
         assert table.heard(1, 0)
         assert table.admit(2, near, SCANNER, 0)
         assert not table.admit(3, unused, "other", 0)
         assert table.admit(4, unused, "other", second_ns)
-        assert far.recv(1) == b""
+        assert remote.recv(1) == b""
         assert not table.heard(2, second_ns)
         assert table.heard(4, second_ns)
         assert not table.admit(5, unused, "third", 1000 * second_ns)
 
 
 @pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
-def test_connections_that_never_begin_tls_make_room_at_the_fhir_server(tmp_path: Path, factory: Any) -> None:
+def test_fhir_server_evicts_connections_that_never_start_tls(tmp_path: Path, factory: Any) -> None:
     async def main() -> None:
         async with serving(tmp_path, connections=2) as site:
             with Peers(site.server.listener) as peers:
@@ -347,10 +347,10 @@ def test_connections_that_never_begin_tls_make_room_at_the_fhir_server(tmp_path:
 def test_the_fhir_server_names_its_limits(tmp_path: Path) -> None:
     async def main() -> None:
         async with serving(tmp_path, write=["Patient"]) as site:
-            answer = await site.ask("POST", "Patient", b"x" * 20_000_000)
-            assert (answer.status, b"at most 4194304 bytes (4 MiB)" in answer.body) == (413, True)
-            answer = await site.ask("GET", "Patient", Padding="x" * 600_000)
-            assert (answer.status, b"at most 32768 bytes" in answer.body) == (431, True)
+            response = await site.ask("POST", "Patient", b"x" * 20_000_000)
+            assert (response.status, b"at most 4194304 bytes (4 MiB)" in response.body) == (413, True)
+            response = await site.ask("GET", "Patient", Padding="x" * 600_000)
+            assert (response.status, b"at most 32768 bytes" in response.body) == (431, True)
 
     asyncio.run(main())
 

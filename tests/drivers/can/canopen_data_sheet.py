@@ -1,4 +1,4 @@
-"""The data sheet (EDS) of a simulated node, for programs that want one. CiA 306-1."""
+"""Generate the data sheet (EDS, CiA 306-1) of a simulated node, for programs that need one."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ _VARIABLE, _RECORD = "0x7", "0x9"
 
 
 def data_sheet_of(node: SimulatedNode, product: str) -> str:
-    """The text of the file. Identifiers of PDOs are formulas, so that it holds for any node number."""
+    """Return the text of the EDS file. PDO identifiers are formulas, so it is valid for any node number."""
     lines = ["[FileInfo]", "EDSVersion=4.0", "", "[DeviceInfo]", f"ProductName={product}", ""]
-    places: dict[int, list[int]] = {}
+    subindexes_by_index: dict[int, list[int]] = {}
     for index, subindex in sorted(node.objects):
-        places.setdefault(index, []).append(subindex)
+        subindexes_by_index.setdefault(index, []).append(subindex)
     lists: dict[str, list[int]] = {"MandatoryObjects": [], "OptionalObjects": [], "ManufacturerObjects": []}
-    for index in places:
+    for index in subindexes_by_index:
         is_own = 0x2000 <= index < 0x6000
         mandatory = index in {0x1000, 0x1001, 0x1018}
         name = "ManufacturerObjects" if is_own else "MandatoryObjects" if mandatory else "OptionalObjects"
@@ -25,7 +25,7 @@ def data_sheet_of(node: SimulatedNode, product: str) -> str:
     for name, indexes in lists.items():
         lines += [f"[{name}]", f"SupportedObjects={len(indexes)}"]
         lines += [f"{number}=0x{index:04X}" for number, index in enumerate(indexes, 1)] + [""]
-    for index, subindexes in places.items():
+    for index, subindexes in subindexes_by_index.items():
         if subindexes == [0]:
             lines += [f"[{index:04X}]", *_object(node, index, 0), ""]
             continue
@@ -37,15 +37,15 @@ def data_sheet_of(node: SimulatedNode, product: str) -> str:
 
 
 def _object(node: SimulatedNode, index: int, subindex: int) -> Iterator[str]:
-    found = node.objects[index, subindex]
-    value = found.value
+    entry = node.objects[index, subindex]
+    value = entry.value
     is_identifier = subindex == 1 and any(0 <= index - first < PDOS_MAX for first in (SENT, RECEIVED))
-    yield f"ParameterName={found.name or f'Object {index:04X}/{subindex}'}"
+    yield f"ParameterName={entry.name or f'Object {index:04X}/{subindex}'}"
     yield f"ObjectType={_VARIABLE}"
-    yield f"DataType=0x{found.data_type.code:04X}"
-    yield f"AccessType={'rw' if found.is_writable else 'ro'}"
+    yield f"DataType=0x{entry.data_type.code:04X}"
+    yield f"AccessType={'rw' if entry.is_writable else 'ro'}"
     if is_identifier:
         yield f"DefaultValue=$NODEID+0x{int(value) - node.number:X}"
     elif not isinstance(value, bytes):
         yield f"DefaultValue={int(value) if isinstance(value, bool) else value}"
-    yield f"PDOMapping={int(0 < found.data_type.bits <= 64 and index >= 0x2000)}"
+    yield f"PDOMapping={int(0 < entry.data_type.bits <= 64 and index >= 0x2000)}"

@@ -1,4 +1,4 @@
-"""CANopen nodes of a site, and simulated ones, on a bus of lists: time jumps from one event to the next."""
+"""A site's CANopen protocol and simulated nodes on an in-memory bus, where time jumps from event to event."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ WALL_NS = 1_700_000_000 * SECOND
 
 
 class Clock:
-    """Stands still until a test moves it."""
+    """A clock that advances only when a test moves it."""
 
     def __init__(self) -> None:
         self.now_ns = START_NS
@@ -40,7 +40,7 @@ class Clock:
 
 
 class Shown:
-    """Implements `Readings`: what each tag of a device shows."""
+    """A `Readings` implementation that records the current value of each tag of a device."""
 
     def __init__(self, layout: Layout) -> None:
         self._names = [point.tag for point in layout.points]
@@ -55,10 +55,10 @@ class Shown:
         time_ns: int,
     ) -> None:
         assert time_ns >= WALL_NS
-        each = [quality] * len(columns) if isinstance(quality, int) else quality
-        assert len(columns) == len(values) == len(each)
-        for column, value, one in zip(columns, values, each, strict=True):
-            self.now[self._names[column]] = value, describe(one)
+        qualities = [quality] * len(columns) if isinstance(quality, int) else quality
+        assert len(columns) == len(values) == len(qualities)
+        for column, value, tag_quality in zip(columns, values, qualities, strict=True):
+            self.now[self._names[column]] = value, describe(tag_quality)
 
     def event(
         self,
@@ -83,7 +83,7 @@ class Shown:
 
 
 def compiled(folder: Path, text: str) -> tuple[CanopenParts, dict[str, Layout]]:
-    """The CANopen part of the link `bus`. `text`: its devices, as YAML."""
+    """Compile the CANopen part of the link `bus`. `text` holds its devices as YAML."""
     config = folder / "gateway.yaml"
     link = "links: {bus: {driver: can, channel: can0}}\n" if "links:" not in text else ""
     config.write_text(f"version: 1\ngateway: {{name: gw}}\n{link}{text}")
@@ -91,14 +91,14 @@ def compiled(folder: Path, text: str) -> tuple[CanopenParts, dict[str, Layout]]:
     devices = []
     for device in site.devices_of("bus"):
         layout = Layout(device=device.name, scan="", points=[tag.point for tag in device.tags.values()])
-        periods_ns = {name: one.every_ns for name, one in site.scans.items()}
+        periods_ns = {name: scan.every_ns for name, scan in site.scans.items()}
         devices.append(ProtocolDevice(device, layout, tuple(range(len(layout))), periods_ns))
     parts = compile_protocol(site.links["bus"], devices, Database())
     return parts, {device.spec.name: device.layout for device in devices}
 
 
 class Network:
-    """A bus on which the gateway's protocol and simulated nodes are."""
+    """A bus that connects the gateway's protocol to simulated nodes."""
 
     def __init__(self, folder: Path, text: str, *nodes: SimulatedNode) -> None:
         parts, layouts = compiled(folder, text)
@@ -129,7 +129,7 @@ class Network:
             )
         )
         for node in nodes:
-            node.start(self.clock.now_ns)  # nobody was there to hear it
+            node.start(self.clock.now_ns)  # the boot-up message is lost: the gateway is not listening yet
         self.protocol.opened(self.clock.now_ns)
 
     # Sender
@@ -149,7 +149,7 @@ class Network:
     # Time
 
     def run(self, seconds: float) -> None:
-        """Carry frames and let time pass."""
+        """Deliver frames while advancing the clock by `seconds`."""
         end_ns = self.clock.now_ns + round(seconds * SECOND)
         while True:
             self._carry()
@@ -165,7 +165,7 @@ class Network:
                     self._queue += node.on_deadline(next_ns)
             if own_ns is not None and own_ns <= next_ns:
                 self.protocol.on_deadline(next_ns)
-                self.clock.now_ns += 1000  # nothing takes no time: what is always due would never end
+                self.clock.now_ns += 1000  # always advance, or a deadline that stays due would loop forever
 
     def _carry(self) -> None:
         while self._queue:
@@ -181,13 +181,13 @@ class Network:
                 receive((identifier, data, self.clock.wall_ns()))
 
     def requests(self, node: int) -> int:
-        """How many SDO requests were sent to a node; forgets them."""
+        """Return the number of SDO requests sent to a node, and clear the frame log."""
         count = sum(identifier == 0x600 + node for identifier, _ in self.log)
         self.log.clear()
         return count
 
     def write(self, device: str, tag: str, value: Value, *, within_s: float = 5) -> CommandResult | None:
-        """A command, with the time that it takes."""
+        """Execute a write command, advancing the clock until it completes."""
         return asyncio.run(self._write(device, tag, value, within_s))
 
     async def _write(self, device: str, tag: str, value: Value, within_s: float) -> CommandResult | None:
@@ -213,6 +213,6 @@ class Network:
 
 
 def of(node: Mapping[str, tuple[Value, str]], *names: str) -> list[Value]:
-    """The values of good tags."""
+    """Return the values of the named tags, asserting that their quality is good."""
     assert [node[name][1] for name in names] == ["good"] * len(names), node
     return [node[name][0] for name in names]

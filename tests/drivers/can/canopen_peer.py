@@ -1,4 +1,4 @@
-"""The package `canopen` in a process of its own, asked line by line: as a node, or as the master of one.
+"""Run the `canopen` package as a node or master in a subprocess that reads one command per line.
 
 python canopen_peer.py node|master ADAPTER EDS NUMBER
 """
@@ -15,42 +15,44 @@ import canopen
 
 
 def main() -> None:
-    """Answers each line with one of JSON."""
+    """Respond to each input line with one line of JSON."""
     role, channel, sheet, number = sys.argv[1:]
-    canopen.sdo.SdoClient.RESPONSE_TIMEOUT = 30  # 0.3 s are too few for a busy machine
+    canopen.sdo.SdoClient.RESPONSE_TIMEOUT = 30  # the default of 0.3 s is too short on a busy machine
     network = canopen.Network()
     network.connect(interface="slcan", channel=channel, sleep_after_open=0, ttyBaudrate=115200)
-    found: list[Any] = []
+    emergencies: list[Any] = []
     if role == "node":
         node = canopen.LocalNode(int(number), sheet)
         network.add_node(node)
     else:
         node = network.add_node(int(number), sheet)
-        node.emcy.add_callback(lambda error: found.append([error.code, error.register, error.data.hex()]))
+        node.emcy.add_callback(
+            lambda error: emergencies.append([error.code, error.register, error.data.hex()])
+        )
     for line in sys.stdin:
         command, *arguments = json.loads(line)
         try:
-            answer = globals()[f"{role}_{command}"](node, found, *arguments)
-        except Exception as error:  # noqa: BLE001 - it is the answer
-            answer = {"error": f"{type(error).__name__}: {error}"}
-        print(json.dumps(answer), flush=True)
+            response = globals()[f"{role}_{command}"](node, emergencies, *arguments)
+        except Exception as error:  # noqa: BLE001 - the error is returned as the response
+            response = {"error": f"{type(error).__name__}: {error}"}
+        print(json.dumps(response), flush=True)
 
 
-# As a node
+# Node commands
 
 
 def node_set(node: Any, _: list[Any], name: str, value: Any) -> None:
-    """Give an object a value."""
+    """Set the value of an object."""
     node.sdo[name].raw = value
 
 
 def node_get(node: Any, _: list[Any], name: str) -> Any:
-    """The value of an object."""
+    """Return the value of an object."""
     return node.sdo[name].raw
 
 
 def node_heartbeat(node: Any, _: list[Any], period_ms: int) -> None:
-    """Send heartbeats; 0 ends them."""
+    """Start sending heartbeats, or stop if `period_ms` is 0."""
     if period_ms:
         node.nmt.start_heartbeat(period_ms)
     else:
@@ -58,12 +60,12 @@ def node_heartbeat(node: Any, _: list[Any], period_ms: int) -> None:
 
 
 def node_state(node: Any, _: list[Any]) -> str:
-    """The state that the master has ordered."""
+    """Return the NMT state that the master has commanded."""
     return str(node.nmt.state)
 
 
 def node_emergency(node: Any, _: list[Any], code: int, register: int) -> None:
-    """Report a fault."""
+    """Send an emergency message."""
     node.emcy.send(code, register, b"\x07")
 
 
@@ -74,23 +76,23 @@ def node_send(node: Any, _: list[Any], pdo: int) -> None:
     node.tpdo[pdo].transmit()
 
 
-# As a master
+# Master commands
 
 
 def master_read(node: Any, _: list[Any], index: int, subindex: int) -> Any:
-    """An object by SDO."""
+    """Read an object by SDO."""
     entry = node.object_dictionary[index]
     value = node.sdo[index].raw if isinstance(entry, canopen.objectdictionary.ODVariable) else None
     return node.sdo[index][subindex].raw if value is None else value
 
 
 def master_write(node: Any, _: list[Any], index: int, value: Any) -> None:
-    """An object by SDO."""
+    """Write an object by SDO."""
     node.sdo[index].raw = value
 
 
 def master_order(node: Any, _: list[Any], state: str) -> str:
-    """Order a state, and wait for the heartbeat that tells it."""
+    """Command an NMT state, and wait for a heartbeat that reports it."""
     node.nmt.state = state
     limit = time.monotonic() + 10
     while node.nmt.state != state and time.monotonic() < limit:
@@ -99,12 +101,12 @@ def master_order(node: Any, _: list[Any], state: str) -> str:
 
 
 def master_listen(node: Any, _: list[Any]) -> None:
-    """Receive PDOs from now on, by the mapping that the node tells."""
+    """Read the node's PDO mapping and start receiving PDOs."""
     node.tpdo.read()
 
 
 def master_pdo(node: Any, _: list[Any], number: int) -> dict[str, Any]:
-    """What the last PDO brought."""
+    """Return the values in the last PDO received."""
     return {variable.name: variable.raw for variable in node.tpdo[number]}
 
 
@@ -115,9 +117,9 @@ def master_set_by_pdo(node: Any, _: list[Any], number: int, name: str, value: An
     node.rpdo[number].transmit()
 
 
-def master_emergencies(_: Any, found: list[Any]) -> list[Any]:
-    """What the node has reported."""
-    return found
+def master_emergencies(_: Any, emergencies: list[Any]) -> list[Any]:
+    """Return the emergencies that the node has reported."""
+    return emergencies
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ devices:
 
 @asynccontextmanager
 async def running(driver: CanDriver) -> AsyncIterator[None]:
-    """As the supervisor runs it."""
+    """Run the driver in a task, as the supervisor does."""
     task = asyncio.create_task(driver.run())
     try:
         yield
@@ -45,7 +45,7 @@ MS = 1_000_000
 
 
 class LoopClock(SystemClock):
-    """Time of the event loop, which is virtual here."""
+    """A clock that follows the event loop's time, which is virtual in these tests."""
 
     def monotonic_ns(self) -> int:
         return int(asyncio.get_running_loop().time() * 1e9)

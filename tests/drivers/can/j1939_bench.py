@@ -1,4 +1,7 @@
-"""J1939 of a site without a driver and a bus: frames in by hand, time by hand, readings in a list."""
+"""A site's J1939 protocol without a driver or bus.
+
+The test injects frames, advances time and checks readings.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ S = 1000 * MS
 
 
 class Clock:
-    """Stands still."""
+    """A clock that advances only when a test moves it."""
 
     now_ns = 0
 
@@ -38,7 +41,7 @@ class Clock:
 
 
 class Shown:
-    """The readings of one device: what each tag shows now, and what was an event."""
+    """The readings of one device: the current value of each tag, and the events."""
 
     def __init__(self, tags: Sequence[str]) -> None:
         self.tags = tags
@@ -52,9 +55,9 @@ class Shown:
         quality: Collection[int] | int,
         time_ns: int,
     ) -> None:
-        for tag, value, one in self._rows(columns, values, quality):
-            if one != "bad/not-yet-read":
-                self.now[tag] = (value, one)
+        for tag, value, description in self._rows(columns, values, quality):
+            if description != "bad/not-yet-read":
+                self.now[tag] = (value, description)
 
     def event(
         self,
@@ -74,15 +77,15 @@ class Shown:
     def _rows(
         self, columns: Collection[int], values: Collection[Value], quality: Collection[int] | int
     ) -> list[tuple[str, Value, str]]:
-        each = [quality] * len(columns) if isinstance(quality, int) else quality
+        qualities = [quality] * len(columns) if isinstance(quality, int) else quality
         return [
-            (self.tags[column], value, describe(one))
-            for column, value, one in zip(columns, values, each, strict=True)
+            (self.tags[column], value, describe(tag_quality))
+            for column, value, tag_quality in zip(columns, values, qualities, strict=True)
         ]
 
 
 class Bench:
-    """A `ProtocolHost` and the protocol on it."""
+    """A `ProtocolHost` with the J1939 protocol running on it."""
 
     def __init__(self, text: str) -> None:
         self.clock = Clock()
@@ -109,13 +112,13 @@ class Bench:
             forget_receivers=self.receivers.clear,
             deadline_changed=lambda: None,
             state=self.states.__setitem__,
-            identified=lambda device, identity, _doubt: self.identity.__setitem__(device, dict(identity)),
+            identified=lambda device, identity, _warning: self.identity.__setitem__(device, dict(identity)),
             faults=lambda device, faults, _part: self.faults.__setitem__(device, list(faults)),
         )
         self.restart()
 
     def restart(self) -> None:
-        """As after a start of the gateway."""
+        """Reset the protocol, as after a gateway restart."""
         self.clock.now_ns = 0
         self.sent.clear()
         self.receivers.clear()
@@ -140,13 +143,13 @@ class Bench:
     # The bus
 
     def receive(self, text: str) -> None:
-        """Frames as `18FEEE00 5AFFFFFFFFFFFFFF`, a line each."""
+        """Receive frames, given one per line in the form `18FEEE00 5AFFFFFFFFFFFFFF`."""
         for line in text.strip().splitlines():
             number, _, data = line.strip().partition(" ")
             self.take((int(number, 16) | EXTENDED, bytes.fromhex(data), self.clock.now_ns))
 
     def take(self, frame: Frame) -> None:
-        """As the driver gives a frame."""
+        """Pass a frame to the protocol, as the driver does."""
         key = frame[0] & MESSAGE_MASK
         if key not in self.receivers:
             self.receivers[key] = self.protocol.receiver(key)
@@ -155,21 +158,21 @@ class Bench:
             receive(frame)
 
     def wait(self, until_ns: int) -> None:
-        """Let time go on."""
+        """Advance the clock to `until_ns`, handling each deadline on the way."""
         while (due_ns := self.protocol.deadline_ns()) is not None and due_ns <= until_ns:
             self.clock.now_ns = max(self.clock.now_ns, due_ns)
             self.protocol.on_deadline(self.clock.now_ns)
         self.clock.now_ns = until_ns
 
     def said(self) -> list[str]:
-        """What was sent since the last call."""
+        """Return the frames sent since the last call, as text."""
         lines = [f"{identifier & 0x1FFFFFFF:08X} {data.hex().upper()}" for identifier, data, _ in self.sent]
         self.sent.clear()
         return lines
 
 
 def command(device: str, tag: str, value: Value) -> Command:
-    """As a user gives one."""
+    """Return a command as a user would issue it."""
     return Command(
         id="1",
         device=device,

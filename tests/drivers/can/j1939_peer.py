@@ -1,4 +1,4 @@
-"""The package `can-j1939` in a process of its own, asked line by line.
+"""Run the `can-j1939` package in a subprocess that reads one command per line.
 
 python j1939_peer.py ADAPTER
 """
@@ -24,7 +24,7 @@ class Peer:
         self.has_received = threading.Condition()
 
     def claim(self, address: int, identity: int) -> None:
-        """Begin to claim an address. The identity number decides who wins."""
+        """Start claiming an address. The identity number decides which node wins a conflict."""
         name = j1939.Name(arbitrary_address_capable=0, function=0, identity_number=identity)
         self.node = j1939.ControllerApplication(name, address)
         self.unit.add_ca(controller_application=self.node)
@@ -37,33 +37,33 @@ class Peer:
             self.has_received.notify()
 
     def state(self) -> list[Any]:
-        """Its address and the state of its claim: 2 normal, 3 cannot claim."""
+        """Return the node's address and claim state: 2 is normal, 3 is cannot claim."""
         return [self.node.device_address, self.node.state]
 
     def send(self, pgn: int, destination: int, data: str) -> bool:
-        """Send a message: a short one, a broadcast or a connection, as its length and PGN need."""
+        """Send a message as a single frame, a broadcast or a connection, depending on its length and PGN."""
         specific = destination if pgn >> 8 & 0xFF < 240 else pgn & 0xFF
         page, form = pgn >> 16 & 1, pgn >> 8 & 0xFF
         return bool(self.node.send_pgn(page, form, specific, 6, [*bytes.fromhex(data)]))
 
     def receive(self, pgn: int) -> Any:
-        """The next message with this PGN."""
+        """Return the next message with this PGN, or None after 10 s."""
         with self.has_received:
-            self.has_received.wait_for(lambda: any(one[0] == pgn for one in self.received), 10)
-            found = next((one for one in self.received if one[0] == pgn), None)
-            if found is not None:
-                self.received.remove(found)
-            return found
+            self.has_received.wait_for(lambda: any(message[0] == pgn for message in self.received), 10)
+            first_match = next((message for message in self.received if message[0] == pgn), None)
+            if first_match is not None:
+                self.received.remove(first_match)
+            return first_match
 
     def faults(self, faults: list[dict[str, int]]) -> None:
-        """Send DM1 with these faults, again and again."""
+        """Send DM1 with these faults periodically."""
         message = j1939.Dm1(self.node)
         lamps = {"rsl": j1939.DtcLamp.ON, "awl": j1939.DtcLamp.OFF}
         message.start_send(callback=lambda: (lamps, faults), cycletime=0.2)
 
 
 def main() -> None:
-    """Answers each line with one of JSON."""
+    """Respond to each input line with one line of JSON."""
     peer = Peer(sys.argv[1])
     for line in sys.stdin:
         command, *arguments = json.loads(line)

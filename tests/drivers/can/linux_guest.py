@@ -36,17 +36,17 @@ class GuestUnavailableError(Exception):
 
 def run_in_guest(module: str, folder: Path) -> str:
     """Boot the guest, run `python -m module` in it, and return the console's output."""
-    home = _set_up()
+    cache_dir = _set_up()
     shares = [Path("/usr"), ROOT]
     for prefix in map(Path, (sys.base_prefix, sys.prefix)):
         if not any(prefix.is_relative_to(share) for share in shares):
             shares.append(prefix)
-    (folder / "initrd").write_bytes(b"".join(_initrd(home, _init_script(home, shares, module))))
+    (folder / "initrd").write_bytes(b"".join(_initrd(cache_dir, _init_script(cache_dir, shares, module))))
     command = [
         QEMU, "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-no-reboot",
         "-icount", "shift=0",  # its clock counts instructions, so a busy host causes no timeouts in it
         "-serial", f"file:{folder / 'console'}",
-        "-kernel", str(home / "vmlinuz"), "-initrd", str(folder / "initrd"),
+        "-kernel", str(cache_dir / "vmlinuz"), "-initrd", str(folder / "initrd"),
         "-append", "console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests",
         "-object", "can-bus,id=bus", "-device", "kvaser_pci,canbus=bus", "-device", "kvaser_pci,canbus=bus",
     ]  # fmt: skip
@@ -69,14 +69,14 @@ def run_in_guest(module: str, folder: Path) -> str:
     return (console.read_text(errors="replace") if console.exists() else "") + errors
 
 
-def _init_script(home: Path, shares: list[Path], module: str) -> str:
+def _init_script(cache_dir: Path, shares: list[Path], module: str) -> str:
     lines = ["#!/busybox sh", "/busybox mkdir -p /proc /sys /dev /tmp"]
     lines += [
         f"/busybox mount -t {kind} none /{at}"
         for kind, at in (("proc", "proc"), ("sysfs", "sys"), ("devtmpfs", "dev"))
     ]
     lines += ["/busybox mkdir /dev/pts", "/busybox mount -t devpts none /dev/pts"]
-    lines += [f"/busybox insmod /{path.name}" for path in sorted(home.glob("*.ko"))]
+    lines += [f"/busybox insmod /{path.name}" for path in sorted(cache_dir.glob("*.ko"))]
     for number, share in enumerate(map(shlex.quote, map(str, shares))):
         options = "trans=virtio,ro,cache=loose,msize=512000"
         lines += [f"/busybox mkdir -p {share}", f"/busybox mount -t 9p -o {options} share{number} {share}"]
@@ -86,9 +86,9 @@ def _init_script(home: Path, shares: list[Path], module: str) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _initrd(home: Path, init: str) -> Iterator[bytes]:
+def _initrd(cache_dir: Path, init: str) -> Iterator[bytes]:
     """Yield the entries of a cpio archive in the format "newc"."""
-    files = {path.name: path.read_bytes() for path in (home / "busybox", *home.glob("*.ko"))}
+    files = {path.name: path.read_bytes() for path in (cache_dir / "busybox", *cache_dir.glob("*.ko"))}
     for number, (name, data) in enumerate({**files, "init": init.encode(), "TRAILER!!!": b""}.items(), 1):
         fields = (number, stat.S_IFREG | 0o755, 0, 0, 1, 0, len(data), 0, 0, 0, 0, len(name) + 1, 0)
         header = f"070701{''.join(f'{field:08X}' for field in fields)}{name}\0".encode()
@@ -104,12 +104,14 @@ def _set_up() -> Path:
             raise GuestUnavailableError("qemu is missing: apt-get install qemu-system-x86 iproute2")
         _run("apt-get", "update", "-qq")
         _apt_install("qemu-system-x86", "iproute2")
-    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edge-gateway" / "can-guest"
-    stamp = home / ".setup"
+    cache_dir = (
+        Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edge-gateway" / "can-guest"
+    )
+    stamp = cache_dir / ".setup"
     if stamp.exists() and stamp.read_text() == " ".join(MODULES):
-        return home
-    shutil.rmtree(home, ignore_errors=True)
-    home.mkdir(parents=True)
+        return cache_dir
+    shutil.rmtree(cache_dir, ignore_errors=True)
+    cache_dir.mkdir(parents=True)
     with tempfile.TemporaryDirectory() as scratch:
         try:
             _download(Path(scratch))
@@ -118,9 +120,9 @@ def _set_up() -> Path:
                 raise
             _run("apt-get", "update", "-qq")  # the package lists may be missing or old
             _download(Path(scratch))
-        _extract(Path(scratch), home)
+        _extract(Path(scratch), cache_dir)
     stamp.write_text(" ".join(MODULES))
-    return home
+    return cache_dir
 
 
 def _download(folder: Path) -> None:
@@ -130,11 +132,11 @@ def _download(folder: Path) -> None:
     _run("apt-get", "download", "-qq", kernels[0], "busybox-static", cwd=folder)
 
 
-def _extract(folder: Path, home: Path) -> None:
+def _extract(folder: Path, cache_dir: Path) -> None:
     for package in folder.glob("*.deb"):
         _run("dpkg-deb", "-x", str(package), str(folder / "root"))
-    shutil.copy(next(folder.glob("root/boot/vmlinuz-*")), home / "vmlinuz")
-    shutil.copy(next(folder.glob("root/**/bin/busybox")), home / "busybox")
+    shutil.copy(next(folder.glob("root/boot/vmlinuz-*")), cache_dir / "vmlinuz")
+    shutil.copy(next(folder.glob("root/**/bin/busybox")), cache_dir / "busybox")
     available = {path.name.partition(".")[0].replace("-", "_"): path for path in folder.rglob("*.ko*")}
     ordered: dict[str, bytes] = {}
 
@@ -150,7 +152,7 @@ def _extract(folder: Path, home: Path) -> None:
     for name in MODULES:
         add(name)
     for number, (name, data) in enumerate(ordered.items()):
-        (home / f"{number:02}-{name}.ko").write_bytes(data)
+        (cache_dir / f"{number:02}-{name}.ko").write_bytes(data)
 
 
 def _apt_install(*packages: str) -> None:

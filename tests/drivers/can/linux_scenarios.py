@@ -70,7 +70,7 @@ async def until(condition: Callable[[], object], repeat: Callable[[], object] = 
 
 
 class Gateway:
-    """The driver of one link, and what it delivered."""
+    """The driver of one link, and the values that it delivered."""
 
     def __init__(self, driver: CanDriver, sink: Received) -> None:
         self.driver, self.last = driver, sink.last
@@ -107,7 +107,7 @@ async def running(text: str) -> AsyncIterator[Gateway]:
 
 
 class RawPeer:
-    """The pump: a raw socket."""
+    """A raw CAN socket that acts as the pump."""
 
     def __init__(self, interface: str = "can1") -> None:
         self._socket = socket.socket(socket.AF_CAN, socket.SOCK_RAW, socket.CAN_RAW)
@@ -127,15 +127,16 @@ class RawPeer:
 
 async def values_and_commands_pass_a_controller_and_vcan() -> None:
     shell("ip link add vcan0 up type vcan")
-    for near, far in (("can0", "can1"), ("vcan0", "vcan0")):
-        peer = RawPeer(far)
+    for near, peer_interface in (("can0", "can1"), ("vcan0", "vcan0")):
+        peer = RawPeer(peer_interface)
         async with running(PUMP % near) as gateway:
             peer.send_speed(1500)
             await until(lambda: gateway.last("speed") == (1500, "good"))
             results = [await gateway.write("pump/wish", value) for value in (1, 2, 2)]
             assert [result.outcome for result in results] == [Outcome.SENT] * 3, results
             assert peer.wishes() == [1, 2, 2]
-            assert gateway.report().counters["frames received"] == 1  # echoes are no frames
+            # echoes are not counted as received frames
+            assert gateway.report().counters["frames received"] == 1
 
 
 async def a_stuck_frame_is_unknown_and_nothing_is_queued_behind_it() -> None:
@@ -144,10 +145,10 @@ async def a_stuck_frame_is_unknown_and_nothing_is_queued_behind_it() -> None:
         shell("tc qdisc replace dev can0 root netem delay 8s limit 10")
         results = []
         for value in range(1, 5):
-            peer.send_speed(value)  # traffic of others does not prove that the frame is gone
+            peer.send_speed(value)  # traffic from other nodes does not prove that the frame was sent
             results.append(await gateway.write("pump/wish", value, within_s=1))
         assert [result.outcome for result in results] == [Outcome.UNKNOWN, *[Outcome.EXPIRED] * 3], results
-        assert "not transmitted" in gateway.report().warning
+        assert "not been transmitted" in gateway.report().warning
         await until(lambda: peer.wishes() and not gateway.report().warning)
         shell("tc -s qdisc show dev can0 | grep 'backlog 0b 0p'")
         shell("tc qdisc del dev can0 root")
@@ -191,16 +192,18 @@ def start_unit(interface: str) -> None:
     """Run the unit's commands, with the substitutions of systemd.service(5)."""
     environment = {**os.environ, "BITRATE": "250000", "RESTART_MS": "100", "BUFFER_BYTES": "8000000"}
     for line in UNIT.read_text().splitlines():
-        key, _, words = line.partition("=")
+        key, _, command_line = line.partition("=")
         if key in {"ExecStartPre", "ExecStart"}:
-            words = words.replace("%i", interface).replace("$OPTIONS", "").replace("$$", "$")
+            command_line = command_line.replace("%i", interface).replace("$OPTIONS", "").replace("$$", "$")
             for name, value in environment.items():
-                words = words.replace(f"${{{name}}}", value)
-            subprocess.run(shlex.split(words.lstrip("-")), env=environment, check=not words.startswith("-"))
+                command_line = command_line.replace(f"${{{name}}}", value)
+            subprocess.run(
+                shlex.split(command_line.lstrip("-")), env=environment, check=not command_line.startswith("-")
+            )
 
 
 def drain(descriptor: int) -> None:
-    """Read a pseudo-terminal until it is closed: slcan waits for its commands to be taken."""
+    """Read a pseudo-terminal until it is closed, because slcan waits for its commands to be read."""
     with suppress(OSError), open(descriptor, "rb", buffering=0) as adapter:
         while adapter.read(1000):
             pass
@@ -281,7 +284,7 @@ def main() -> None:
                     f"ip link set {name} up type can bitrate 250000"
                 )
             asyncio.run(scenario())
-        except Exception:  # noqa: BLE001 - the test on the host fails with it
+        except Exception:  # noqa: BLE001 - the traceback fails the test on the host
             failure = traceback.format_exc()
         print(f"\n{MARK}{json.dumps([scenario.__name__, failure])}")
 

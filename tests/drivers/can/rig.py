@@ -1,4 +1,4 @@
-"""A site's CAN link without a gateway around it: what its driver hands over is in a list."""
+"""A site's CAN link without a gateway. The driver's output is collected in a list."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.patience import Limit
 
 
 class SystemClock:
-    """The real one."""
+    """The real system clock."""
 
     def wall_ns(self) -> int:
         return time.time_ns()
@@ -35,7 +35,7 @@ class SystemClock:
 
 
 class Received:
-    """A `Sink`."""
+    """A `Sink` that collects batches in a list."""
 
     def __init__(self) -> None:
         self.batches: list[Batch] = []
@@ -65,21 +65,21 @@ class Received:
         return 0
 
     def history(self, tag: str) -> list[tuple[Value, str]]:
-        """What was said of a tag, changes only."""
-        found: list[tuple[Value, str]] = []
+        """Return the values and qualities reported for a tag, without consecutive duplicates."""
+        changes: list[tuple[Value, str]] = []
         for batch in self.batches:
             for point, value, quality, _ in batch.rows():
-                if point.tag == tag and found[-1:] != [(value, describe(quality))]:
-                    found.append((value, describe(quality)))
-        return found
+                if point.tag == tag and changes[-1:] != [(value, describe(quality))]:
+                    changes.append((value, describe(quality)))
+        return changes
 
     def last(self, tag: str) -> tuple[Value, str] | None:
-        """What was said of it last."""
+        """Return the last value and quality reported for a tag."""
         return (self.history(tag) or [None])[-1]
 
 
 def make(text: str, sink: Received, *, clock: object = None) -> tuple[CanDriver, ScriptedProtocol]:
-    """The driver of the link `bus` in this configuration, with a protocol that shows single bytes."""
+    """Return the driver of the link `bus` in this configuration, and its `ScriptedProtocol`."""
     with TemporaryDirectory() as folder:
         config = Path(folder) / "gateway.yaml"
         config.write_text(f"version: 1\ngateway: {{name: gw}}\n{text}")
@@ -100,7 +100,7 @@ def make(text: str, sink: Received, *, clock: object = None) -> tuple[CanDriver,
 
 
 def command(device: str, tag: str, value: Value, *, within_s: float = 5.0) -> Command:
-    """As a user gives one."""
+    """Return a command as a user would issue it."""
     now_ns = time.monotonic_ns()
     return Command(
         id="1", device=device, tag=tag, value=value, issuer="test", received_ns=time.time_ns(),
@@ -108,9 +108,9 @@ def command(device: str, tag: str, value: Value, *, within_s: float = 5.0) -> Co
     )  # fmt: skip
 
 
-async def until(is_so: Callable[[], object]) -> None:
-    """Look again and again; for things that another thread or process does."""
+async def until(condition: Callable[[], object]) -> None:
+    """Poll until the condition is true, to wait for another thread or process."""
     limit = Limit(10)
-    while not is_so():
+    while not condition():
         assert not limit.passed()
         await asyncio.sleep(0.005)

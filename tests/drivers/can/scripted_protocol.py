@@ -1,4 +1,4 @@
-"""A protocol as small as can be, for tests of what is around protocols: a tag is one byte of a message."""
+"""A minimal protocol for testing the code around protocols. Each tag is one byte of a message."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.core.point import Value
 
 
 class ScriptedProtocol:
-    """A `CompiledProtocol`, and then a `BusProtocol`."""
+    """A protocol that implements both `CompiledProtocol` and `BusProtocol`."""
 
     problems = ()
 
@@ -28,9 +28,9 @@ class ScriptedProtocol:
         for device in devices:
             for column in device.columns:
                 tag = device.spec.tags[device.layout.points[column].tag]
-                place = tag.model.at.place
-                assert isinstance(place, BitField)
-                self.tags[device.spec.name, tag.name] = place.identifier, place.signal.start // 8, column
+                field = tag.model.at.place
+                assert isinstance(field, BitField)
+                self.tags[device.spec.name, tag.name] = field.identifier, field.signal.start // 8, column
 
     def filters(self) -> list[tuple[int, int]]:
         return [(identifier, 0xE000_0000 | 0x1FFF_FFFF) for identifier, _, _ in self.tags.values()]
@@ -41,14 +41,14 @@ class ScriptedProtocol:
 
     def receiver(self, identifier: int) -> Receive | None:
         self.asked.append(identifier)
-        wanted = {name: one for name, one in self.tags.items() if one[0] == identifier}
+        matching = {name: location for name, location in self.tags.items() if location[0] == identifier}
 
         def receive(frame: Frame) -> None:
             self.seen.append(frame)
-            for (device, _), (_, byte, column) in wanted.items():
+            for (device, _), (_, byte, column) in matching.items():
                 self.host.readings[device].take((column,), (frame[1][byte],), 0, frame[2])
 
-        return receive if wanted else None
+        return receive if matching else None
 
     def needs_each(self, identifier: int) -> bool:
         return identifier in self.each
@@ -71,7 +71,7 @@ class ScriptedProtocol:
 
     async def write(self, command: Command) -> CommandResult | None:
         identifier, byte, _ = self.tags[command.device, command.tag]
-        data = bytes(byte) + bytes([int(command.value)])  # type: ignore[arg-type]  # `objection` saw to it
+        data = bytes(byte) + bytes([int(command.value)])  # type: ignore[arg-type]  # checked by `objection`
         try:
             await self.host.sender.send((identifier, data, 0), deadline_ns=command.deadline_monotonic_ns)
         except TimeoutError as error:

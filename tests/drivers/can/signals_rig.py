@@ -1,4 +1,4 @@
-"""The protocol of plain messages as a site configures it, without a bus and with a clock by hand."""
+"""The raw CAN signals protocol as a site configures it, without a bus and with a manual clock."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ START_NS = 1_700_000_000_000_000_000
 
 
 class Rig:
-    """Of one device. It is the host's clock, sender and readings."""
+    """A test rig for one device. It acts as the host's clock, sender and readings."""
 
     def __init__(self, folder: Path, text: str, database: str = "") -> None:
         (folder / "machine.dbc").write_text(database, encoding="utf-8")
@@ -34,7 +34,7 @@ class Rig:
         self.sent: list[Frame] = []
         self.taken = 0
         self.states: dict[str, str] = {}
-        self.reason = ""  # why nothing can be sent
+        self.reason = ""  # if set, sending fails with this reason
         (self.device,) = site.devices_of("bus")
         self.values: list[tuple[Value, int]] = [(None, q.BAD | q.NOT_YET_READ)] * len(self.device.tags)
         if not self.problems:
@@ -57,7 +57,7 @@ class Rig:
         return True
 
     def pass_ms(self, duration_ms: int) -> None:
-        """Let the time go on, with each deadline on the way."""
+        """Advance the clock, handling each deadline on the way."""
         end_ns = self.now_ns + duration_ms * 1_000_000
         while (deadline_ns := self.protocol.deadline_ns()) is not None and deadline_ns <= end_ns:
             self.now_ns = max(self.now_ns, deadline_ns)
@@ -84,9 +84,9 @@ class Rig:
         self, columns: Sequence[int], values: Sequence[Value], quality: Sequence[int] | int, time_ns: int
     ) -> None:
         self.taken += 1
-        each = [quality] * len(columns) if isinstance(quality, int) else quality
-        for column, value, one in zip(columns, values, each, strict=True):
-            self.values[column] = value, one
+        qualities = [quality] * len(columns) if isinstance(quality, int) else quality
+        for column, value, tag_quality in zip(columns, values, qualities, strict=True):
+            self.values[column] = value, tag_quality
 
     event = take
 
@@ -99,18 +99,18 @@ class Rig:
     # For tests
 
     def receive(self, identifier: int, data: str) -> None:
-        """A frame comes; `data` in hexadecimal digits."""
+        """Receive a frame whose `data` is given in hexadecimal digits."""
         receive = self.protocol.receiver(identifier)
         assert receive is not None
         receive((identifier, bytes.fromhex(data), self.wall_ns()))
 
     def shown(self, tag: str) -> tuple[Value, str]:
-        """Value and quality of a tag."""
+        """Return the value and quality of a tag."""
         value, quality = self.values[[*self.device.tags].index(tag)]
         return value, q.describe(quality)
 
     def write(self, tag: str, value: Value) -> CommandResult | None:
-        """As the driver has a command carried out. Nothing in it waits."""
+        """Execute a command as the driver does. The write must complete without suspending."""
         command = Command(
             id="1", device=self.device.name, tag=tag, value=value, issuer="test", received_ns=self.wall_ns(),
             deadline_monotonic_ns=self.now_ns + 1_000_000_000,

@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 
 @contextmanager
 def slcan_wire() -> Iterator[tuple[str, str]]:
-    """The names of both adapters. Nobody hears what he sent himself."""
+    """Yield the device names of both adapters. An adapter does not receive its own frames."""
     pairs = [os.openpty(), os.openpty()]
     for _, end in pairs:
         tty.setraw(end)
@@ -33,11 +33,11 @@ def slcan_wire() -> Iterator[tuple[str, str]]:
             os.close(descriptor)
 
 
-def _carry(ways: dict[int, int], stop: int) -> None:
+def _carry(routes: dict[int, int], stop: int) -> None:
     while True:
-        ready, _, _ = select.select([*ways, stop], [], [])
+        ready, _, _ = select.select([*routes, stop], [], [])
         if stop in ready:
             return
         for descriptor in ready:
             with suppress(OSError):
-                os.write(ways[descriptor], os.read(descriptor, 4096))
+                os.write(routes[descriptor], os.read(descriptor, 4096))

@@ -1,4 +1,4 @@
-"""Cases of device maps, and `gateway explain`: frames to values and commands to frames."""
+"""Test cases in device maps, and `gateway explain`: frames to values and commands to frames."""
 
 import pytest
 
@@ -55,8 +55,8 @@ def parts_of(folder, device):
     ],
 )
 def test_frames_give_values(tmp_path, device, given, expected):
-    found = cases.read_case(parts_of(tmp_path, device), given)
-    assert {tag: (found[tag][0], describe(found[tag][1])) for tag in expected} == expected
+    values = cases.read_case(parts_of(tmp_path, device), given)
+    assert {tag: (values[tag][0], describe(values[tag][1])) for tag in expected} == expected
 
 
 @pytest.mark.parametrize(
@@ -69,11 +69,11 @@ def test_frames_give_values(tmp_path, device, given, expected):
 )
 def test_a_command_gives_frames(tmp_path, device, command, given, expected):
     sent = cases.write_case(parts_of(tmp_path, device), *command, given)
-    assert [f"{one[:4].hex()} {one[4:].hex()}" for one in sent] == expected
+    assert [f"{frame[:4].hex()} {frame[4:].hex()}" for frame in sent] == expected
 
 
 @pytest.mark.parametrize("device", [ENGINE, DRIVE, ENGINE.replace("source: 3", "name: engine@0x00")])
-def test_a_running_gateway_logs_nothing_of_what_is_only_tried(tmp_path, device, caplog):
+def test_explain_logs_nothing(tmp_path, device, caplog):
     caplog.set_level("DEBUG")
     parts = parts_of(tmp_path, device)
     tag = next(iter(parts.devices[0].tags))
@@ -81,12 +81,12 @@ def test_a_running_gateway_logs_nothing_of_what_is_only_tried(tmp_path, device, 
     assert caplog.messages == []
 
 
-def test_a_message_of_j1939_is_named_as_it_is_on_the_bus(tmp_path):
-    found = explain.read_steps(parts_of(tmp_path, ENGINE), "one", "speed", bytes(8))
-    assert found.steps[0].how.startswith("EEC1 (PGN 61444), 8 bytes")
+def test_j1939_message_is_described_by_name_and_pgn(tmp_path):
+    explanation = explain.read_steps(parts_of(tmp_path, ENGINE), "one", "speed", bytes(8))
+    assert explanation.steps[0].how.startswith("EEC1 (PGN 61444), 8 bytes")
 
 
-def test_what_no_device_can_have_is_refused(tmp_path):
+def test_invalid_cases_are_rejected(tmp_path):
     parts = parts_of(tmp_path, MACHINE)
     with pytest.raises(ValueError, match="found 'hr:5', expected an identifier such as 0x181"):
         cases.read_case(parts, {"hr:5": b"\0"})
@@ -97,11 +97,11 @@ def test_what_no_device_can_have_is_refused(tmp_path):
 
 
 def test_the_bits_of_a_big_endian_signal_are_drawn(tmp_path):
-    found = explain.read_steps(parts_of(tmp_path, MACHINE), "one", "state", b"\x52\x00")
-    bits = next(step for step in found.steps if step.name == "bits")
+    explanation = explain.read_steps(parts_of(tmp_path, MACHINE), "one", "state", b"\x52\x00")
+    bits = next(step for step in explanation.steps if step.name == "bits")
     assert bits.how.splitlines() == [
         "4 bits, big-endian, unsigned: the highest is bit 7 of byte 0",
         "byte  7 6 5 4 3 2 1 0",
         "   0  0 1 0 1 · · · ·",
     ]
-    assert (found.value, found.quality) == (5, 0)
+    assert (explanation.value, explanation.quality) == (5, 0)

@@ -1,4 +1,4 @@
-"""Who has no CAN bus pays nothing for it, and who has one loads only what it needs."""
+"""A site without a CAN bus loads no CAN code, and a site with one loads only what it needs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ print(json.dumps([sorted(names), threading.active_count()]))
 
 
 def loaded(folder: Path, site: str) -> tuple[set[str], int]:
-    """Modules for CAN that a gateway with this site imports, and its threads."""
+    """Return the CAN modules that a gateway with this site imports, and its thread count."""
     (folder / "gateway.yaml").write_text(f"version: 1\ngateway: {{name: g}}\n{site}")
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, str(folder / "gateway.yaml")],

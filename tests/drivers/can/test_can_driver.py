@@ -26,7 +26,7 @@ from tests.drivers.can.udp_as_can import CAN0, UdpWire
 
 
 class Interface:
-    """`can0` of this test: each time it is opened it has a new wire."""
+    """A fake `can0` interface that creates a new wire each time it is opened."""
 
     def __init__(self) -> None:
         self.state: InterfaceState = CAN0
@@ -45,7 +45,7 @@ Scenario = Callable[[CanDriver, ScriptedProtocol, Interface, Received], Awaitabl
 
 @pytest.fixture
 def on_can0(monkeypatch: pytest.MonkeyPatch) -> Callable[[Scenario], Received]:
-    """Run it with a driver on a network interface."""
+    """A function that runs a scenario with a driver on the fake network interface."""
     interface = Interface()
     monkeypatch.setattr(network_interface, "read_interface", lambda _name: interface.state)
     monkeypatch.setattr(socketcan, "make_socket", interface.make_socket)
@@ -103,7 +103,7 @@ def test_identifiers_of_11_and_29_bits_are_two_messages(on_can0: Callable[[Scena
     ]
 
 
-def test_a_bus_that_is_lost_makes_everything_bad_at_once_and_is_opened_again_when_up(
+def test_lost_bus_marks_all_tags_bad_and_is_reopened_when_up(
     on_can0: Callable[[Scenario], Received], caplog: pytest.LogCaptureFixture
 ) -> None:
     """hardbyte/python-can#86."""
@@ -119,40 +119,40 @@ def test_a_bus_that_is_lost_makes_everything_bad_at_once_and_is_opened_again_whe
         await until(lambda: sink.last("speed-2") == (None, "bad/comm-lost"))
         await until(lambda: "can0 is down" in driver.report(0).reason)
         assert "ip link set can0 up" in driver.offline_reason("fan")
-        refused = await driver.execute(command("pump", "speed", 1), lambda: None)
-        assert refused.outcome.value == "rejected"
+        rejected = await driver.execute(command("pump", "speed", 1), lambda: None)
+        assert rejected.outcome.value == "rejected"
         can0.state = CAN0
         await until(lambda: len(can0.wires) == 2 and driver.report(0).is_up)
-        await until(lambda: [one.state for one in driver.report(0).devices] == ["unknown", "unknown"])
-        assert driver.offline_reason("pump") == ""  # it may be one that only listens
+        await until(lambda: [device.state for device in driver.report(0).devices] == ["unknown", "unknown"])
+        assert driver.offline_reason("pump") == ""  # it may be a device that only listens
         assert (await driver.execute(command("pump", "speed", 1), lambda: None)).outcome.value == "sent"
         quiet = driver.report(time.monotonic_ns() + 10_000_000_000).devices
-        assert [one.reason for one in quiet] == ["no message of it came yet"] * 2
+        assert [device.reason for device in quiet] == ["no message received from it yet"] * 2
         can0.wires[1].say(0x123, b"\x01\x03")
         await until(lambda: sink.last("speed-2") == (3, "good"))
-        assert [one.state for one in driver.report(0).devices] == ["ok", "ok"]
+        assert [device.state for device in driver.report(0).devices] == ["ok", "ok"]
         assert protocol.said == ["opened", "lost", "opened"]
 
     sink = on_can0(scenario)
     assert sink.history("speed-2") == [(2, "good"), (None, "bad/comm-lost"), (3, "good")]
     assert [record.message for record in caplog.records if record.levelname == "WARNING"] == [
-        "link is down, trying again until it is back"
+        "link is down, reconnecting"
     ]
 
 
-def test_no_command_counts_as_sent_on_an_interface_that_only_listens(
+def test_command_is_rejected_on_listen_only_interface(
     on_can0: Callable[[Scenario], Received],
 ) -> None:
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, _s: Received) -> None:
         can0.state = msgspec.structs.replace(CAN0, is_listen_only=True)
         await until(lambda: can0.wires and driver.report(0).is_up)
         result = await driver.execute(command("pump", "speed", 1), lambda: None)
-        assert (result.outcome.value, "only listens" in result.reason) == ("rejected", True)
+        assert (result.outcome.value, "is listen-only" in result.reason) == ("rejected", True)
 
     on_can0(scenario)
 
 
-def test_only_wanted_frames_are_asked_of_the_kernel(on_can0: Callable[[Scenario], Received]) -> None:
+def test_kernel_filters_select_only_configured_frames(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(_d: CanDriver, _p: ScriptedProtocol, can0: Interface, _s: Received) -> None:
         await until(lambda: can0.wires)
         assert can0.filters is not None
@@ -161,7 +161,7 @@ def test_only_wanted_frames_are_asked_of_the_kernel(on_can0: Callable[[Scenario]
     on_can0(scenario)
 
 
-def test_a_scan_class_samples_and_continuous_tags_come_at_once(
+def test_scan_class_is_sampled_and_continuous_tags_update_immediately(
     on_can0: Callable[[Scenario], Received],
 ) -> None:
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, sink: Received) -> None:
@@ -193,14 +193,18 @@ def test_events_keep_their_order_and_their_times_while_storage_is_full(
         await asyncio.sleep(0.3)
         sink.is_full = False
         readings.event((0,), (3,), 0, 3000)
-        await until(lambda: len([one for one in sink.batches if one.kind is Kind.EVENT]) == 3)
+        await until(lambda: len([batch for batch in sink.batches if batch.kind is Kind.EVENT]) == 3)
 
     sink = on_can0(scenario)
-    events = [one for one in sink.batches if one.kind is Kind.EVENT]
-    assert [(one.values, one.received_ns) for one in events] == [((1,), 1000), ((2,), 2000), ((3,), 3000)]
+    events = [batch for batch in sink.batches if batch.kind is Kind.EVENT]
+    assert [(batch.values, batch.received_ns) for batch in events] == [
+        ((1,), 1000),
+        ((2,), 2000),
+        ((3,), 3000),
+    ]
 
 
-def test_what_a_protocol_marks_is_shown_soon(on_can0: Callable[[Scenario], Received]) -> None:
+def test_quality_marked_by_protocol_is_reported_promptly(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(
         driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, sink: Received
     ) -> None:
@@ -216,7 +220,7 @@ def test_what_a_protocol_marks_is_shown_soon(on_can0: Callable[[Scenario], Recei
     on_can0(scenario)
 
 
-def test_what_is_wrong_with_the_controller_is_in_the_status(on_can0: Callable[[Scenario], Received]) -> None:
+def test_controller_errors_appear_in_status(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, _s: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         can0.state = msgspec.structs.replace(
@@ -230,7 +234,7 @@ def test_what_is_wrong_with_the_controller_is_in_the_status(on_can0: Callable[[S
     on_can0(scenario)
 
 
-def test_a_random_bus_costs_no_memory(on_can0: Callable[[Scenario], Received]) -> None:
+def test_random_identifiers_use_bounded_memory(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, _s: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         frames = [struct.pack("=IB3x8s", number * 7 | EXTENDED, 8, bytes(8)) for number in range(20_000)]
@@ -244,7 +248,7 @@ def test_a_random_bus_costs_no_memory(on_can0: Callable[[Scenario], Received]) -
     on_can0(scenario)
 
 
-def test_frames_are_shown_in_words() -> None:
+def test_frames_are_described_as_text() -> None:
     database = read_dbc(
         "BU_: Pump\n"
         "BO_ 291 Pump: 8 Pump\n"
@@ -252,49 +256,56 @@ def test_frames_are_shown_in_words() -> None:
         ' SG_ Mode : 16|8@1+ (1,0) [0|0] "" Vector__XXX\n',
         "pump.dbc",
     )
-    words = FrameWords(lambda: database)
-    assert words("received", 0x123, b"\x64\x00\x03") == ("640003", "0x123  Pump: Speed 50 rpm, Mode 3")
-    assert words("received", 0x124 | EXTENDED, b"\x01\x02") == ("0102", "0x00000124x  01 02")
+    describe_frame = FrameWords(lambda: database)
+    assert describe_frame("received", 0x123, b"\x64\x00\x03") == (
+        "640003",
+        "0x123  Pump: Speed 50 rpm, Mode 3",
+    )
+    assert describe_frame("received", 0x124 | EXTENDED, b"\x01\x02") == ("0102", "0x00000124x  01 02")
 
 
-def test_frames_are_kept_while_somebody_looks(on_can0: Callable[[Scenario], Received]) -> None:
+def test_frames_are_captured_while_watched(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, _s: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         driver.frames.watch(time.monotonic_ns(), 60_000_000_000)
         can0.wires[0].say(0x123, b"\x01\x02")
         await until(lambda: protocol.seen)
         await driver.execute(command("pump", "speed", 7), lambda: None)
-        shown, missed = driver.frames.read(0)
-        assert [(one.way, one.text) for one in shown] == [("received", "0x123  01 02"), ("sent", "0x123  07")]
+        captured, missed = driver.frames.read(0)
+        assert [(frame.way, frame.text) for frame in captured] == [
+            ("received", "0x123  01 02"),
+            ("sent", "0x123  07"),
+        ]
         assert missed == 0
 
     on_can0(scenario)
 
 
 def test_a_row_of_good_values_does_not_hide_a_bad_one(on_can0: Callable[[Scenario], Received]) -> None:
-    """Good values of one message are taken over as a whole."""
+    """The good values of one message are stored together."""
 
     async def scenario(
         driver: CanDriver, protocol: ScriptedProtocol, can0: Interface, sink: Received
     ) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
-        readings, both = protocol.host.readings["pump"], (0, 1)
+        readings, columns = protocol.host.readings["pump"], (0, 1)
         for value in range(3):
-            readings.take(both, (value, 1), 0, 1000)
+            readings.take(columns, (value, 1), 0, 1000)
         readings.take((1,), (None,), q.BAD | q.INVALID, 1000)
         await until(lambda: sink.last("run") == (None, "bad/invalid"))
-        readings.take(both, (7, 0), 0, 1000)
+        readings.take(columns, (7, 0), 0, 1000)
         await until(lambda: (sink.last("speed"), sink.last("run")) == ((7, "good"), (False, "good")))
-        readings.take(both, (8, None), (0, q.BAD | q.NOT_YET_READ), 1000)  # it is not in this frame
+        # the second signal is not in this frame
+        readings.take(columns, (8, None), (0, q.BAD | q.NOT_YET_READ), 1000)
         await until(lambda: sink.last("speed") == (8, "good"))
         assert sink.last("run") == (False, "good")
-        readings.take(both, (9, 1), 0, 1000)
+        readings.take(columns, (9, 1), 0, 1000)
         await until(lambda: (sink.last("speed"), sink.last("run")) == ((9, "good"), (True, "good")))
 
     on_can0(scenario)
 
 
-def test_a_loss_that_storage_did_not_take_is_told_later(on_can0: Callable[[Scenario], Received]) -> None:
+def test_loss_is_reported_later_if_storage_was_full(on_can0: Callable[[Scenario], Received]) -> None:
     async def scenario(driver: CanDriver, _p: ScriptedProtocol, can0: Interface, sink: Received) -> None:
         await until(lambda: can0.wires and driver.report(0).is_up)
         for identifier, data in ((0x123, b"\x01\x02"), (0x124, b"\0\1"), (0x123 | EXTENDED, b"\x05")):
@@ -309,12 +320,12 @@ def test_a_loss_that_storage_did_not_take_is_told_later(on_can0: Callable[[Scena
         await until(lambda: sink.last("speed") == (3, "good"))
         await until(
             lambda: sink.last("level") == (None, "bad/comm-lost")
-        )  # of another class; nothing came of it
+        )  # in another scan class, with no frame received since
 
     on_can0(scenario)
 
 
-def test_a_command_is_verified_by_the_tag_that_answers() -> None:
+def test_command_is_verified_by_feedback_tag() -> None:
     site = """
 links: {bus: {driver: can, interface: virtual, channel: answers}}
 scan: {fast: 50ms}
@@ -333,8 +344,8 @@ devices:
             async with running(driver):
                 await until(lambda: driver.report(0).is_up)
                 sent: list[None] = []
-                wanted = command("pump", "wanted", 90.4)  # its message has whole numbers
-                doing = asyncio.create_task(driver.execute(wanted, lambda: sent.append(None)))
+                write_command = command("pump", "wanted", 90.4)  # the signal holds integers
+                doing = asyncio.create_task(driver.execute(write_command, lambda: sent.append(None)))
                 await until(lambda: sent)
                 for value in (10, 89, 91, 90):
                     assert not doing.done()
@@ -346,26 +357,26 @@ devices:
     asyncio.run(main())
 
 
-def test_what_comes_after_somebody_asked_is_shown_at_once() -> None:
+def test_next_frame_after_read_now_is_reported_immediately() -> None:
     async def main() -> None:
         sink = Received()
         site = SITE.replace("fast: 50ms", "fast: 1h")
         driver, _ = make(site.format(link="interface: virtual, channel: now"), sink)
         with can.Bus(interface="virtual", channel="now") as peer:
 
-            def say(value: int) -> None:
+            def send_value(value: int) -> None:
                 peer.send(can.Message(arbitration_id=0x123, is_extended_id=False, data=[value, value]))
 
             async with running(driver):
                 await until(lambda: driver.report(0).is_up)
                 peer.send(can.Message(arbitration_id=0x124, is_extended_id=False, data=[0, 1]))
-                say(1)
+                send_value(1)
                 await until(lambda: sink.last("speed") == (1, "good"))
-                say(2)
+                send_value(2)
                 await until(lambda: sink.last("speed-2") == (2, "good"))
                 driver.read_now("pump")
                 assert sink.last("speed") == (1, "good"), "nothing was heard since"
-                say(3)
+                send_value(3)
                 await until(lambda: sink.last("speed") == (3, "good"))
 
     asyncio.run(main())

@@ -66,10 +66,10 @@ async def _report(parts: LinkParts) -> None:
                 )
 
             send(0x705, "05")
-            send(0x086, "10 42 09 00 00 00 00 00")  # of the other node
+            send(0x086, "10 42 09 00 00 00 00 00")  # from the other node
             send(0x085, "10 42 09 00 00 00 00 00")
             send(0x085, "30 81 19 00 00 00 00 00")
             send(0x085, "00 00 00 00 00 00 00 00")
             await until(lambda: ("drive", ["lost"]) in alarms.said)
-    found = [one for one in alarms.said if one != ("drive", ["lost"])]
-    assert found == [("drive", ["emcy 4210"]), ("drive", ["emcy 4210", "emcy 8130"]), ("drive", [])]
+    reports = [report for report in alarms.said if report != ("drive", ["lost"])]
+    assert reports == [("drive", ["emcy 4210"]), ("drive", ["emcy 4210", "emcy 8130"]), ("drive", [])]

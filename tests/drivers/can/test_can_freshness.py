@@ -1,4 +1,4 @@
-"""A message, answer or PDO that stops is not good any more. One that is sent on change stays good."""
+"""A message, response or PDO that stops arriving loses good quality, unless it is sent only on change."""
 
 import random
 
@@ -21,9 +21,9 @@ from tests.drivers.can.j1939_bench import MS, Bench, S
         (1000, 8, True),
     ],
 )
-def test_a_periodic_message_needs_no_stated_cycle(tmp_path, period_ms, count, counts):
+def test_periodic_message_needs_no_configured_cycle(tmp_path, period_ms, count, counts):
     rig = pump(tmp_path)
-    for _ in range(2):  # again after it has returned
+    for _ in range(2):  # repeat after the message has resumed
         send(rig, count, period_ms, counts=counts)
         assert rig.shown("speed") == (7, "good")
         rig.pass_ms(max(4800, 4 * period_ms))
@@ -71,7 +71,7 @@ def test_on_change_overrides_what_the_traffic_suggests(tmp_path):
     assert rig.shown("speed") == (7, "good")
 
 
-def test_events_of_a_device_are_stale_only_when_all_of_it_is_silent(tmp_path):
+def test_event_tags_go_stale_only_when_entire_device_is_silent(tmp_path):
     rig = pump(tmp_path)
     rig.receive(0x102, "01")
     send(rig, 300, 100)
@@ -83,11 +83,11 @@ def test_events_of_a_device_are_stale_only_when_all_of_it_is_silent(tmp_path):
     assert (rig.shown("door"), rig.states) == ((0, "good"), {"pump": ""})
 
 
-def test_a_cycle_counts_beside_a_writable_signal(tmp_path):
+def test_cycle_applies_to_message_with_writable_signal(tmp_path):
     rig = pump(tmp_path, "cycle: 500ms", 'limit: {at: "0x101:8|8@1+", write: {}}')
     send(rig, 1, 2500)
     assert rig.shown("speed") == (7, "uncertain/stale")
-    assert "too old to be sent again" in rig.write("limit", 5).reason
+    assert "too old to resend" in rig.write("limit", 5).reason
     send(rig, 1, 0)
     assert rig.write("limit", 5) is None
     rig.pass_ms(10_000)
@@ -99,13 +99,13 @@ def engine(tags):
     return Bench(f"{link}\ndevices: {{engine: {{link: bus, source: 0, tags: {{{tags}}}}}}}")
 
 
-def run(bench, seconds, answer="", unrequested=""):
-    """Answer each request, and return how many there were."""
+def run(bench, seconds, response="", unrequested=""):
+    """Run for `seconds`, responding to each request, and return the number of requests."""
     count = 0
     for _ in range(10 * seconds):
         bench.wait(bench.clock.now_ns + 100 * MS)
         requests = sum(frame.startswith("18EA00F9") for frame in bench.said())
-        bench.receive("\n".join([answer] * requests + [unrequested]))
+        bench.receive("\n".join([response] * requests + [unrequested]))
         count += requests
     return count
 
@@ -119,32 +119,32 @@ def run(bench, seconds, answer="", unrequested=""):
         ("vin", "18FEEC00 414243442AFFFFFF"),
     ],
 )
-def test_a_request_goes_out_each_period_and_needs_an_answer(at, answer):
+def test_request_is_sent_each_period_and_needs_response(at, answer):
     bench = engine(f'tag: {{at: "{at}", request: 1s}}')
-    shown = bench.devices["engine"].now
+    readings = bench.devices["engine"].now
     run(bench, 2, answer)
     assert run(bench, 10, answer) == 10
-    assert shown["tag"][1] == "good"
+    assert readings["tag"][1] == "good"
     assert run(bench, 5) == 5
-    assert shown["tag"][1] == "uncertain/stale"
+    assert readings["tag"][1] == "uncertain/stale"
     run(bench, 20)
     run(bench, 2, answer)
-    assert shown["tag"][1] == "good"
+    assert readings["tag"][1] == "good"
     assert run(bench, 10, unrequested=answer) <= 1
 
 
-def test_a_device_that_repeats_that_it_has_no_faults_is_missed():
+def test_periodic_no_fault_dm1_goes_stale_when_it_stops():
     bench = engine('count: {at: "dm1:count"}')
     run(bench, 3, unrequested="18FECA00 00FF00000000FFFF")
     run(bench, 5)
     assert bench.devices["engine"].now["count"] == (0, "uncertain/stale")
 
 
-def test_a_message_that_has_stopped_does_not_take_the_others_along():
+def test_stopped_message_does_not_affect_other_messages():
     bench = engine('fast: {at: "pgn:65280:0|8@1+"}, slow: {at: "pgn:65281:0|8@1+"}')
-    for turn in range(12):
+    for iteration in range(12):
         bench.receive("18FF0100 02FFFFFFFFFFFFFF")
-        run(bench, 10, unrequested="18FF0000 01FFFFFFFFFFFFFF" if turn < 5 else "")
+        run(bench, 10, unrequested="18FF0000 01FFFFFFFFFFFFFF" if iteration < 5 else "")
         assert bench.devices["engine"].now["slow"] == (2, "good")
     assert bench.devices["engine"].now["fast"] == (None, "bad/stale")
 
@@ -156,8 +156,8 @@ def encoder(folder, transmission, timer_ms):
     }  # fmt: skip
     (folder / "encoder.eds").write_text(
         "".join(
-            f"[{place}]\nParameterName=P{place}\nDataType={kind}\nAccessType=rw\nDefaultValue={value}\n"
-            for place, (kind, value) in entries.items()
+            f"[{section}]\nParameterName=P{section}\nDataType={kind}\nAccessType=rw\nDefaultValue={value}\n"
+            for section, (kind, value) in entries.items()
         )
     )
     device = "{link: bus, node: 5, eds: encoder.eds, pdo: eds, tags: {position: {at: 0x6004/0}}}"
@@ -178,15 +178,15 @@ def beat(network, seconds):
 @pytest.mark.parametrize("has_heartbeat", [False, True])
 def test_a_cyclic_pdo_that_stops_is_stale(tmp_path, transmission, timer_ms, within_s, has_heartbeat):
     network = encoder(tmp_path, transmission, timer_ms)
-    shown = network.shown["encoder"].now
+    readings = network.shown["encoder"].now
     for _ in range(2):
         send_pdo(network)
         network.run(2)
-        assert shown["position"] == (7, "good")
+        assert readings["position"] == (7, "good")
         beat(network, within_s - 2) if has_heartbeat else network.run(within_s - 2)
-        assert shown["position"][1] == "uncertain/stale"
+        assert readings["position"][1] == "uncertain/stale"
         beat(network, 30) if has_heartbeat else network.run(30)
-        assert shown["position"][1] == "bad/stale"
+        assert readings["position"][1] == "bad/stale"
         assert bool(network.reasons.get("encoder")) is not has_heartbeat
 
 
@@ -197,7 +197,7 @@ def test_an_object_that_a_float_would_round_is_not_good(tmp_path):
     assert network.shown["encoder"].now["position"] == (2**53 + 1, "uncertain/overflow")
 
 
-def test_a_pdo_on_change_holds_while_heartbeats_come_but_not_across_an_outage(tmp_path):
+def test_on_change_pdo_stays_good_with_heartbeats_but_not_after_outage(tmp_path):
     network = encoder(tmp_path, 254, 0)
     send_pdo(network)
     beat(network, 60)

@@ -1,4 +1,4 @@
-"""What users write for a bus, as they write it, and what they are told of mistakes."""
+"""Configuration keys of a CAN link: accepted notations and error messages."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ def written(folder: Path, link: str, tag: str = "scan: normal") -> Path:
         ("channel: can0, database: [a.dbc]", None),
     ],
 )
-def test_it_is_taken_as_people_write_it(tmp_path: Path, link: str, bitrate: int | None) -> None:
+def test_common_notations_are_accepted(tmp_path: Path, link: str, bitrate: int | None) -> None:
     model = load(written(tmp_path, link), kinds()).links["bus"].model
-    assert getattr(model, "bitrate") == bitrate  # noqa: B009 - its type is that of all links
+    assert getattr(model, "bitrate") == bitrate  # noqa: B009 - the model is typed as a generic link
     assert model.files() == ((str(tmp_path / "a.dbc"),) if "dbc" in link else ())
 
 
@@ -51,13 +51,13 @@ def test_it_is_taken_as_people_write_it(tmp_path: Path, link: str, bitrate: int 
         ("channel: can0, bitrate: 250", "found the number 250, expected a bit rate in bit/s, such as 250000"),
         ("channel: can0, bitrate: fast", "found 'fast', expected a bit rate in bit/s"),
         ("channel: can0, interface: slcna", "did you mean 'slcan'?"),
-        ("channel: can0, data_bitrate: 2M", "found data_bitrate without CAN FD, expected fd: true beside it"),
-        ("channel: can0, options: {a: 1}", "found options of a network interface"),
+        ("channel: can0, data_bitrate: 2M", "found data_bitrate without CAN FD, expected fd: true as well"),
+        ("channel: can0, options: {a: 1}", "found options for a network interface"),
         ("channel: can0, database: b.dbc", "found 'b.dbc', which cannot be read"),
         ("interface: slcan", "found no 'channel'"),
     ],
 )
-def test_a_mistake_is_named(tmp_path: Path, link: str, said: str) -> None:
+def test_invalid_key_is_reported(tmp_path: Path, link: str, said: str) -> None:
     (line,) = check(written(tmp_path, link), kinds()).errors
     assert "gateway.yaml:3:" in line
     assert said in line
@@ -70,6 +70,6 @@ def test_a_mistake_is_named(tmp_path: Path, link: str, said: str) -> None:
         ("channel: can0", "write: {verify: readback, answer: s}", "found the tag 's', expected t"),
     ],
 )
-def test_a_write_that_cannot_be_is_named(tmp_path: Path, link: str, tag: str, said: str) -> None:
+def test_impossible_write_is_reported(tmp_path: Path, link: str, tag: str, said: str) -> None:
     with pytest.raises(Exception, match=said):
         compile_site(load(written(tmp_path, link, tag), kinds()))

@@ -1,4 +1,4 @@
-"""Which frames belong to a tag, and which of its raw values are values."""
+"""Which frames belong to a tag, and which of its raw values are valid."""
 
 import pytest
 
@@ -30,20 +30,20 @@ def message(identifier, name, signal="0|8@1+ (1,0) [0|0]", *, length=8, unit="",
     return text + (f"VAL_ {number} Value {table};\n" if table else "")
 
 
-def test_messages_to_two_destinations_are_two_messages(tmp_path):
+def test_messages_to_different_destinations_are_distinct(tmp_path):
     database = message(0x18EF8027, "ToPump") + message(0x18EF8127, "ToFan")
     tags = (
         'pump: {at: ToPump.Value}, fan: {at: ToFan.Value}, own: {at: "pgn:61184:0|8@1+", destination: 0x82}'
     )
-    bench, shown = node(tmp_path, tags, database)
+    bench, readings = node(tmp_path, tags, database)
     bench.receive("18EF8027 01\n18EF8127 02\n18EF8227 03\n18EFFF27 04")
-    assert shown == {"pump": (1, "good"), "fan": (2, "good"), "own": (3, "good")}
+    assert readings == {"pump": (1, "good"), "fan": (2, "good"), "own": (3, "good")}
 
 
-def test_a_placeholder_is_no_destination(tmp_path):
-    bench, shown = node(tmp_path, 'any: {at: "pgn:61184:0|8@1+"}', message(0x18EF00FE, "Placeholder"))
+def test_placeholder_address_matches_any_destination(tmp_path):
+    bench, readings = node(tmp_path, 'any: {at: "pgn:61184:0|8@1+"}', message(0x18EF00FE, "Placeholder"))
     bench.receive("18EF8527 01")
-    assert shown == {"any": (1, "good")}
+    assert readings == {"any": (1, "good")}
 
 
 @pytest.mark.parametrize(
@@ -65,9 +65,9 @@ def test_a_placeholder_is_no_destination(tmp_path):
 )
 def test_reserved_values_of_j1939(tmp_path, signal, unit, table, keys, raw, expected):
     database = message(0x18FF1027, "Block", signal, unit=unit, table=table)
-    bench, shown = node(tmp_path, f"tag: {{at: Block.Value, {keys}}}", database)
+    bench, readings = node(tmp_path, f"tag: {{at: Block.Value, {keys}}}", database)
     bench.receive(f"18FF1027 {raw}")
-    assert shown["tag"] == expected
+    assert readings["tag"] == expected
 
 
 @pytest.mark.parametrize(("kind", "value"), [("string", "Outside"), ("int", 2), ("float", 2)])
@@ -82,7 +82,7 @@ def test_a_named_state_beyond_the_range_is_a_value(tmp_path, kind, value):
 @pytest.mark.parametrize(
     ("database", "warning"),
     [
-        (message(264, "Tank", "0|8@1+ (1,0) [0|100]", table='126 "Init"'), "'Init' beyond the range"),
+        (message(264, "Tank", "0|8@1+ (1,0) [0|100]", table='126 "Init"'), "'Init' outside the range"),
         (message(264, "Tank", length=64), "`fd: true`"),
     ],
 )
@@ -134,16 +134,16 @@ FAST = "19F21227 400B05000051642C\n19F21227 41010A00FF7FFFFF"
     ],
 )
 def test_fast_packets_are_reassembled(tmp_path, tags, database):
-    bench, shown = node(tmp_path, tags, database)
+    bench, readings = node(tmp_path, tags, database)
     first, second = FAST.splitlines()
     bench.receive(f"{second}\n{first}\n{second.replace(' 41', ' 61')}")
-    assert (shown, bench.protocol.counters()["incomplete long messages"]) == ({}, 1)
+    assert (readings, bench.protocol.counters()["incomplete long messages"]) == ({}, 1)
     bench.receive(FAST)
-    assert shown.pop("charge") == (81, "good")
-    assert set(shown.values()) <= {(None, "bad/invalid")}  # 0x7FFF: not available
+    assert readings.pop("charge") == (81, "good")
+    assert set(readings.values()) <= {(None, "bad/invalid")}  # 0x7FFF: not available
 
 
-def test_fast_packets_of_a_database_that_does_not_say_j1939(tmp_path):
+def test_fast_packets_work_with_database_not_marked_j1939(tmp_path):
     database = message(0x19F21227, "Status", "24|8@1+ (1,0) [0|0]", length=11)
     rig = plain(tmp_path, "charge: {at: Status.Value}", database)
     for line in FAST.splitlines():

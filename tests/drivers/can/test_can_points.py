@@ -1,4 +1,4 @@
-"""What tags have of the database by themselves: units, and names of states."""
+"""Metadata that tags inherit from the database: units and state names."""
 
 import csv
 from pathlib import Path
@@ -25,7 +25,7 @@ VAL_ 1 Open 0 "no" 1 "yes" ;
 
 
 def point(folder: Path, tag: str, keys: str = ""):
-    """Of the only tag, as it is published."""
+    """Return the published point of a site's only tag."""
     (folder / "door.dbc").write_text(DATABASE)
     (folder / "gateway.yaml").write_text(f"""version: 1
 gateway: {{name: gw}}
@@ -36,9 +36,9 @@ devices: {{door: {{link: bus, {keys} tags: {{one: {{{tag}}}}}}}}}
     parts = compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
     assert not parts.problems
     (layout,) = parts.layouts
-    (found,) = as_now(layout, site).points
-    assert layout.points == (found,)
-    return found
+    (published,) = as_now(layout, site).points
+    assert layout.points == (published,)
+    return published
 
 
 @pytest.mark.parametrize(
@@ -48,25 +48,25 @@ devices: {{door: {{link: bus, {keys} tags: {{one: {{{tag}}}}}}}}}
         ("at: Door.Level, type: int", "%", ((20, "half"),)),
         ("at: Door.Open, type: bool", "", ((0, "no"), (1, "yes"))),
         ("at: Door.State", "", ()),  # a float
-        ("at: Door.State, type: string", "", ()),  # it shows the names
+        ("at: Door.State, type: string", "", ()),  # the value itself is the state name
         ('at: Door.State, type: int, enum: {1: "auf"}', "", ((1, "auf"),)),
         ("at: Door.State, type: int, flags: {1: locked}", "", ()),
         ("at: Door.Level, type: int, unit: cm, expr: value / 2", "cm", ()),
     ],
 )
-def test_of_a_database(tmp_path, tag, unit, labels):
-    found = point(tmp_path, tag)
-    assert (found.unit, found.labels) == (unit, labels)
+def test_unit_and_labels_come_from_database(tmp_path, tag, unit, labels):
+    published = point(tmp_path, tag)
+    assert (published.unit, published.labels) == (unit, labels)
 
 
 @pytest.mark.parametrize(
     ("place", "unit"), [("spn:190", "rpm"), ("EEC1.EngineSpeed", "rpm"), ("spn:247", "h")]
 )
-def test_of_common_j1939_parameters(tmp_path, place, unit):
+def test_common_j1939_parameters_have_units(tmp_path, place, unit):
     assert point(tmp_path, f'at: "{place}"', "source: 0x00,").unit == unit
 
 
-def test_the_signal_list_has_them(tmp_path):
+def test_signal_list_includes_units_and_labels(tmp_path):
     point(tmp_path, "at: Door.Level, type: int")
     listed = CliRunner().invoke(cli, ["points", str(tmp_path)]).stdout.splitlines()
     row = dict(zip(*csv.reader(listed), strict=True))

@@ -1,6 +1,6 @@
-"""Any frames at all, on a bus with plain messages, J1939 and CANopen: the driver goes on, and keeps little.
+"""Random frames on a bus with raw CAN, J1939 and CANopen: the driver keeps running with bounded memory.
 
-An example has a thousand frames: `script/torture --fuzz 1000` gives a million.
+Each example has a thousand frames, so `script/torture --fuzz 1000` sends a million.
 """
 
 from __future__ import annotations
@@ -77,17 +77,17 @@ def random_frame(chance: random.Random) -> Frame:
 
 
 class RandomBus:
-    """A `Bus`: random frames, then one that is right."""
+    """A `Bus` that delivers random frames, then one valid frame."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
         self.is_over = asyncio.Event()
 
-    async def receive(self, take: TakeFrames) -> None:
+    async def receive(self, on_frames: TakeFrames) -> None:
         for _ in range(FRAMES // 20):
-            take([random_frame(self.chance) for _ in range(20)])
+            on_frames([random_frame(self.chance) for _ in range(20)])
             await asyncio.sleep(0)
-        take([(291, b"\x39\x05" + bytes(6), time.time_ns())])
+        on_frames([(291, b"\x39\x05" + bytes(6), time.time_ns())])
         self.is_over.set()
         await asyncio.get_running_loop().create_future()
 
@@ -103,19 +103,22 @@ class RandomBus:
 
 @functools.cache
 def parts() -> LinkParts:
-    """Reading the configuration takes longer than an example."""
+    """Return the compiled link.
+
+    It is cached because loading the configuration takes longer than an example.
+    """
     with TemporaryDirectory() as folder:
         (Path(folder) / "a.dbc").write_text(DATABASE)
         (Path(folder) / "gateway.yaml").write_text(SITE)
         site = load(Path(folder) / "gateway.yaml", kinds())
-        found = compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
-    assert not found.problems
-    return found
+        link_parts = compile_link(site.links["bus"], site.devices_of("bus"), site.scans)
+    assert not link_parts.problems
+    return link_parts
 
 
 @settings(deadline=None)
 @given(st.integers(0, 1 << 32))
-def test_random_frames_end_no_link(seed: int) -> None:
+def test_random_frames_do_not_stop_link(seed: int) -> None:
     async def main() -> None:
         sink, bus = Received(), RandomBus(seed)
 
@@ -130,7 +133,7 @@ def test_random_frames_end_no_link(seed: int) -> None:
             over = asyncio.create_task(bus.is_over.wait())
             await asyncio.wait([task, over], return_when=asyncio.FIRST_COMPLETED)
             if task.done():
-                await task  # raises what ended it
+                await task  # re-raises the exception that ended the task
             report = driver.report(0)
             assert report.is_up
             assert (report.connects, report.counters["frames received"]) == (1, FRAMES + 1)

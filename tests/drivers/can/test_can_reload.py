@@ -1,4 +1,4 @@
-"""A reload leaves a bus alone where nothing changed for it (thingsboard/thingsboard-gateway#2102)."""
+"""A reload does not restart a bus whose configuration is unchanged (thingsboard/thingsboard-gateway#2102)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ BO_ 291 Pump: 8 Pump
  SG_ Speed : 0|16@1+ ({scale},0) [0|0] "rpm" Vector__XXX
 """
 CHANGES = (({}, 7), ({"unit": ", unit: rpm"}, 7), ({"scale": 2}, 14), ({"bitrate": 500_000}, 7))
-"""What is written, and what the pump shows then for 7."""
+"""Each configuration change, and the value that the pump then reports for the raw value 7."""
 
 
 def is_up(driver: LinkDriver) -> bool:
@@ -45,7 +45,7 @@ def shows(gateway: runtime.Gateway, value: float) -> bool:
     return reading is not None and (reading.value, reading.point.unit) == (value, "rpm")
 
 
-def test_only_what_changed_is_started_again(tmp_path: Path) -> None:
+def test_only_changed_link_is_restarted(tmp_path: Path) -> None:
     config, database = tmp_path / "gateway.yaml", tmp_path / "pump.dbc"
 
     def write(*, unit: str = "", bitrate: int = 250_000, scale: int = 1) -> None:
@@ -57,7 +57,7 @@ def test_only_what_changed_is_started_again(tmp_path: Path) -> None:
         gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
         task = asyncio.get_running_loop().create_task(gateway.run(load(config, kinds())))
         await until(lambda: gateway.is_started and gateway.links.driver_of("pump") is not None)
-        found = []
+        drivers = []
         with can.Bus(interface="virtual", channel="reload") as peer:
             for change, value in CHANGES:
                 if change:
@@ -68,12 +68,12 @@ def test_only_what_changed_is_started_again(tmp_path: Path) -> None:
                 await until(partial(is_up, driver))
                 peer.send(can.Message(arbitration_id=291, is_extended_id=False, data=[7, 0]))
                 await until(partial(shows, gateway, value))
-                found.append(driver)
+                drivers.append(driver)
         gateway._stop.set()
         await task
-        return found
+        return drivers
 
     first, unit, scale, bitrate = asyncio.run(main())
     assert unit is first  # only the other bus has a new unit
-    assert scale is not first  # the database says something else
+    assert scale is not first  # the database has changed
     assert bitrate is not scale

@@ -1,4 +1,4 @@
-"""A command changes only its own signal: nothing old, foreign or invented goes out with it."""
+"""A command changes only its own signal, and sends no stale, foreign or invented values with it."""
 
 import asyncio
 
@@ -39,7 +39,7 @@ def sent(rig):
     return data
 
 
-def test_each_set_point_expires_by_itself(tmp_path):
+def test_each_set_point_expires_independently(tmp_path):
     rig = Rig(tmp_path, PUMP, DATABASE + START_AT_ZERO)
     rig.write("speed", 0x18)
     rig.pass_ms(1500)

@@ -1,4 +1,4 @@
-"""A value that did not arrive again keeps its timestamp, in the image and in reports."""
+"""A value that is not received again keeps its timestamp, in the image and in reports."""
 
 import pytest
 
@@ -12,15 +12,15 @@ FIRST, SECOND = [0], [1]
 
 
 class Device:
-    """Two messages in one scan class."""
+    """A device with two messages in one scan class."""
 
     def __init__(self, every_ns=S, **policy):
-        where = layout()
-        self.rig = Rig(stream("all", where, **policy), layouts=(where,))
+        device_layout = layout()
+        self.rig = Rig(stream("all", device_layout, **policy), layouts=(device_layout,))
         self.clock = self.rig.clock
         self.readings = DeviceReadings(
             DeviceHealth("d"),
-            [ScannedTags(where, [0, 1], every_ns=every_ns, limits={})],
+            [ScannedTags(device_layout, [0, 1], every_ns=every_ns, limits={})],
             sink=self.rig.hub,
             clock=self.clock,
             put_event=self.rig.hub.put,
@@ -65,7 +65,7 @@ def test_values_that_arrive_in_each_scan_stay_in_one_batch():
     assert {len(batch.values) for _, _, batch in device.rig.paper.records} == {2}
 
 
-def test_a_confirmation_is_no_new_reading():
+def test_confirmation_is_not_a_new_reading():
     device = Device()
     device.run(2, FIRST)
     arrived_ns = device.clock.now_ns

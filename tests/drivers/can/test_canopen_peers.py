@@ -1,4 +1,4 @@
-"""The package `canopen` in its own process, on a bus between processes: as a node, and as master of ours."""
+"""Interoperability with the `canopen` package in a subprocess: as a node, and as the master of our node."""
 
 from __future__ import annotations
 
@@ -55,10 +55,10 @@ class CanopenPeer(LinePeer):
     """See `canopen_peer.py`."""
 
     def do(self, *order: object) -> Any:
-        """Its answer. Fails if the package raises."""
-        answer = self.ask(json.dumps(order))
-        assert not isinstance(answer, dict) or "error" not in answer, answer
-        return answer
+        """Send a command and return the response. Fail if the package raises an exception."""
+        response = self.ask(json.dumps(order))
+        assert not isinstance(response, dict) or "error" not in response, response
+        return response
 
 
 @contextmanager
@@ -67,16 +67,16 @@ def peer(role: str, channel: str, folder: Path) -> Iterator[CanopenPeer]:
     sheet = folder / "drive.eds"
     sheet.write_text(data_sheet_of(simulated_drive(5), "Simulated drive"))
     program = Path(__file__).with_name("canopen_peer.py")
-    with line_peer(CanopenPeer, [sys.executable, str(program), role, channel, str(sheet), "5"]) as found:
-        yield found
+    with line_peer(CanopenPeer, [sys.executable, str(program), role, channel, str(sheet), "5"]) as process:
+        yield process
 
 
-# It is the node
+# The peer as a node
 
 
 def test_a_node_of_another_stack_is_read_and_written(tmp_path: Path) -> None:
-    with slcan_wire() as (here, there), peer("node", there, tmp_path) as node:
-        asyncio.run(_read_and_write(here, node, tmp_path))
+    with slcan_wire() as (local_channel, peer_channel), peer("node", peer_channel, tmp_path) as node:
+        asyncio.run(_read_and_write(local_channel, node, tmp_path))
 
 
 async def _read_and_write(channel: str, node: CanopenPeer, folder: Path) -> None:
@@ -102,7 +102,7 @@ async def _read_and_write(channel: str, node: CanopenPeer, folder: Path) -> None
         assert await asyncio.to_thread(node.do, "state") == "OPERATIONAL"
         await asyncio.to_thread(node.do, "emergency", 0x4210, 9)
         await until(lambda: sink.last("fault") == (0x4210, "good"))
-        await asyncio.to_thread(node.do, "heartbeat", 0)  # field case: nobody noticed that it had stopped
+        await asyncio.to_thread(node.do, "heartbeat", 0)  # field case: a stopped node went unnoticed
         await until(lambda: (None, "bad/comm-lost") in sink.history("status"))
         await asyncio.to_thread(node.do, "heartbeat", 100)
         await until(lambda: sink.last("status") == (0x1234, "good"))
@@ -112,11 +112,11 @@ async def _read_and_write(channel: str, node: CanopenPeer, folder: Path) -> None
             await task
 
 
-# It is the master
+# The peer as the master
 
 
 class _NodeOnBus:
-    """A simulated node on a real bus, on a thread."""
+    """A simulated node that runs on a real bus in its own thread."""
 
     def __init__(self, node: SimulatedNode, channel: str) -> None:
         import can
@@ -151,16 +151,16 @@ class _NodeOnBus:
 
 
 def test_a_master_of_another_stack_works_with_our_node(tmp_path: Path) -> None:
-    with slcan_wire() as (here, there), peer("master", there, tmp_path) as master:
-        running = _NodeOnBus(simulated_drive(5, heartbeat_ms=50), here)
+    with slcan_wire() as (local_channel, peer_channel), peer("master", peer_channel, tmp_path) as master:
+        running = _NodeOnBus(simulated_drive(5, heartbeat_ms=50), local_channel)
         try:
             assert master.do("read", 0x1008, 0) == "Simulated drive"
             assert master.do("read", 0x1018, 2) == 402
             assert master.do("read", 0x2000, 1) == pytest.approx(25, abs=1)
             master.do("write", 0x60FF, -1500)
             assert running.node[TARGET_VELOCITY] == -1500
-            refused = master.ask(json.dumps(["write", 0x6041, 1]))
-            assert "0x06010002" in refused["error"]
+            rejected = master.ask(json.dumps(["write", 0x6041, 1]))
+            assert "0x06010002" in rejected["error"]
             assert master.do("order", "OPERATIONAL") == "OPERATIONAL"
             master.do("listen")
             master.do("set_by_pdo", 1, "Controlword", 15)
@@ -170,9 +170,9 @@ def test_a_master_of_another_stack_works_with_our_node(tmp_path: Path) -> None:
             while master.do("pdo", 1)["Statusword"] != 0x0237:
                 assert not limit.passed()
             running.send(running.node.emergency(0x8130, 0x11, b"\x01\x02\x03\x04\x05"))
-            while not (found := master.do("emergencies")):
+            while not (emergencies := master.do("emergencies")):
                 assert not limit.passed()
-            assert found == [[0x8130, 0x11, "0102030405"]]
+            assert emergencies == [[0x8130, 0x11, "0102030405"]]
             assert master.do("order", "STOPPED") == "STOPPED"
         finally:
             running.close()

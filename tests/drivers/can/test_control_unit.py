@@ -17,7 +17,7 @@ TESTER = 0xF9
 
 
 class Bench:
-    """A bus between both control units and a tester, which puts long messages together."""
+    """A bus that connects both control units and a tester, which reassembles long messages."""
 
     def __init__(self):
         self.truck = Truck(seed=1)
@@ -40,7 +40,7 @@ class Bench:
                 frames += self.tester.to_send()
             else:
                 self.heard.append((self.now_ns, header.pgn, header.source, frame[1]))
-            for unit in self.truck.units:  # on a bus where each hears itself, too
+            for unit in self.truck.units:  # each unit also receives its own frames
                 frames += unit.receive(frame, self.now_ns)
 
     def run(self, seconds):
@@ -57,7 +57,11 @@ class Bench:
         identifier = join(pgns.REQUEST, source=TESTER, destination=destination)
         self.deliver([(identifier, pgn_bytes(pgn), 0)])
         self.run(0.5)
-        return [data for _, found, source, data in self.heard if found == pgn and source == destination]
+        return [
+            data
+            for _, received_pgn, source, data in self.heard
+            if received_pgn == pgn and source == destination
+        ]
 
     def values(self, name, signal):
         message = common_parameters().by_name[name]
@@ -70,9 +74,9 @@ def bench():
     return Bench()
 
 
-def test_messages_come_in_their_cycles(bench):
+def test_messages_are_sent_at_their_cycle_times(bench):
     bench.run(10.3)
-    counts = {pgn: sum(1 for one in bench.heard if one[1] == pgn) for pgn in (61444, 65262, 65253)}
+    counts = {pgn: sum(1 for message in bench.heard if message[1] == pgn) for pgn in (61444, 65262, 65253)}
     assert 99 <= counts[61444] <= 101  # EEC1, 100 ms, once the address is claimed
     assert 10 <= counts[65262] <= 11  # ET1, 1 s
     assert counts[65253] == 0  # HOURS: on request
@@ -80,19 +84,19 @@ def test_messages_come_in_their_cycles(bench):
     assert int.from_bytes(hours[:4], "little") * 0.05 == pytest.approx(1234.5, abs=0.1)
 
 
-def test_long_texts_go_to_whom_asked(bench):
+def test_long_text_is_sent_to_requester(bench):
     bench.run(0.5)
     assert bench.ask(pgns.COMPONENT, 0x03) == [b"EDGEGATEWAY*TRANSMISSION*0002**"]
 
 
-def test_what_is_not_known_is_refused(bench):
+def test_request_for_unknown_pgn_is_rejected(bench):
     bench.run(0.5)
     bench.ask(0xFEB1, 0x00)
-    [refusal] = [data for _, pgn, _, data in bench.heard if pgn == pgns.ACKNOWLEDGEMENT]
-    assert refusal == bytes((1, 255, 255, 255, TESTER, 0xB1, 0xFE, 0))
+    [nack] = [data for _, pgn, _, data in bench.heard if pgn == pgns.ACKNOWLEDGEMENT]
+    assert nack == bytes((1, 255, 255, 255, TESTER, 0xB1, 0xFE, 0))
 
 
-def test_faults_come_and_go(bench):
+def test_faults_are_raised_and_cleared(bench):
     bench.run(FAULT_EVERY_S / 2 + FAULT_FOR_S + 2)
     sets = [len(parse(data).codes) for _, pgn, source, data in bench.heard if (pgn, source) == (pgns.DM1, 0)]
     assert sets == sorted(sets[:21]) + sets[21:]
@@ -121,7 +125,7 @@ def test_another_node_with_a_lower_name_takes_the_address(bench):
     assert bench.truck.transmission.address == 0x03
 
 
-def test_11_bits_are_not_j1939(bench):
+def test_11_bit_identifiers_and_empty_requests_are_ignored(bench):
     bench.run(1)
     assert bench.truck.engine.receive((0x123, bytes(8), 0), bench.now_ns) == []
     assert bench.truck.engine.receive((0x18EA00F9 | EXTENDED, b"", 0), bench.now_ns) == []

@@ -106,7 +106,7 @@ def test_each_source_address_has_its_own_map(tmp_path: Path) -> None:
     assert device.shown("Level") == (2, "good")
 
 
-def test_messages_of_one_pgn_to_two_destinations_stay_apart(tmp_path: Path) -> None:
+def test_messages_of_one_pgn_to_two_destinations_are_distinct(tmp_path: Path) -> None:
     text = message(0x18EF1005, "ToLeft", "Left : 0|8@1+ (1,0)") + message(
         0x18EF2005, "ToRight", "Right : 0|8@1+ (1,0)"
     )
@@ -202,10 +202,10 @@ def test_a_guess_of_the_eds_importer_is_on_the_row_and_in_the_remarks(
     assert faults_of(texts(draft, driver="can")) == []
 
 
-def test_a_write_only_object_is_reported_as_left_out() -> None:
+def test_write_only_object_is_reported_as_skipped() -> None:
     draft = read_eds(b"[2000]\nParameterName=Reset\nDataType=5\nAccessType=wo\n", "tank.eds")
     assert [remark.text for remark in draft.remarks] == [
-        "0x2000/0 (Reset) is left out: AccessType=wo, so it cannot be read"
+        "0x2000/0 (Reset) is skipped: AccessType=wo, so it cannot be read"
     ]
 
 
@@ -225,32 +225,34 @@ def test_imported_maps_give_the_values_of_cantools(tmp_path: Path, file: Path) -
     for name, template in draft.templates.items():
         for tag in template.tags.values():
             rows.setdefault(tag.comment, []).append((name, tag.name))
-    theirs = {(entry.name, entry.frame_id): entry for entry in peer.messages}
+    peer_messages = {(entry.name, entry.frame_id): entry for entry in peer.messages}
     dice, compared = random.Random(file.name), 0
-    for ours in read_database(file.read_bytes(), file.name).messages:
-        other = theirs[ours.name, ours.identifier & ~EXTENDED]
-        tags = dict(zip(ours.by_name, rows.get(str(ours), ()), strict=True))
-        for data in payloads(ours, dice):
+    for our_message in read_database(file.read_bytes(), file.name).messages:
+        other = peer_messages[our_message.name, our_message.identifier & ~EXTENDED]
+        tags = dict(zip(our_message.by_name, rows.get(str(our_message), ()), strict=True))
+        for data in payloads(our_message, dice):
             try:
                 values, raws = (
                     other.decode(data, decode_choices=False, scaling=scale) for scale in (True, False)
                 )
             except cantools.database.DecodeError:
                 continue
-            for signal in ours.signals:
+            for signal in our_message.signals:
                 if signal.name not in values:
                     continue
                 device, tag = devices[tags[signal.name][0]], tags[signal.name][1]
-                device.receive(ours.identifier, data.hex())
-                shown, expected = device.shown(tag)[0], values[signal.name]
-                reserved = reserved_of(signal, is_j1939=ours.is_j1939, kind=signal.type, pgn=ours.pgn)
+                device.receive(our_message.identifier, data.hex())
+                actual, expected = device.shown(tag)[0], values[signal.name]
+                reserved = reserved_of(
+                    signal, is_j1939=our_message.is_j1939, kind=signal.type, pgn=our_message.pgn
+                )
                 if not math.isfinite(expected) or any(raws[signal.name] in span for span, _ in reserved):
-                    assert shown is None, (ours.name, signal.name, data.hex())
-                elif isinstance(shown, bytes):
-                    assert int.from_bytes(shown, "big" if signal.is_big_endian else "little") == expected
+                    assert actual is None, (our_message.name, signal.name, data.hex())
+                elif isinstance(actual, bytes):
+                    assert int.from_bytes(actual, "big" if signal.is_big_endian else "little") == expected
                 else:
-                    assert shown == pytest.approx(expected, rel=1e-12, abs=1e-9), (
-                        ours.name,
+                    assert actual == pytest.approx(expected, rel=1e-12, abs=1e-9), (
+                        our_message.name,
                         signal.name,
                         data.hex(),
                     )
@@ -259,12 +261,12 @@ def test_imported_maps_give_the_values_of_cantools(tmp_path: Path, file: Path) -
     print(f"{compared} values are equal")
 
 
-def payloads(ours, dice: random.Random) -> list[bytes]:
+def payloads(our_message, dice: random.Random) -> list[bytes]:
     """Return random data, and data with the first and last value of each multiplexer range."""
-    frames = [dice.randbytes(ours.length) for _ in range(10)]
-    for selection in dict.fromkeys(signal.selection for signal in ours.signals if signal.selection):
+    frames = [dice.randbytes(our_message.length) for _ in range(10)]
+    for selection in dict.fromkeys(signal.selection for signal in our_message.signals if signal.selection):
         for raw in {edge for span in selection.ranges for edge in (span[0], span[-1])}:
-            data = bytearray(dice.randbytes(ours.length))
-            put_raw(ours.by_name[selection.multiplexer], raw, data)
+            data = bytearray(dice.randbytes(our_message.length))
+            put_raw(our_message.by_name[selection.multiplexer], raw, data)
             frames.append(bytes(data))
     return frames

@@ -1,6 +1,6 @@
-"""Long messages by ETP with another implementation: `etp_agisostack.log` has 1,786 bytes each way.
+"""ETP transfers with another implementation: `etp_agisostack.log` has 1,786 bytes in each direction.
 
-AgIsoStack++ (Open-Agriculture, commit 509a920) sent the frames marked R, and took those marked T.
+AgIsoStack++ (Open-Agriculture, commit 509a920) sent the frames marked R, and accepted those marked T.
 """
 
 from __future__ import annotations
@@ -23,32 +23,32 @@ REQUEST_TO_SEND = 20
 
 
 def transfers() -> list[list[Recorded]]:
-    """The peer's message to the gateway, and the gateway's to the peer."""
-    found: list[list[Recorded]] = []
-    for one in Recording(Path(__file__).with_name("etp_agisostack.log"), datetime.UTC):
-        identifier, data, _ = one.frame
+    """Return the recorded frames of both transfers: peer to gateway, then gateway to peer."""
+    groups: list[list[Recorded]] = []
+    for recorded in Recording(Path(__file__).with_name("etp_agisostack.log"), datetime.UTC):
+        identifier, data, _ = recorded.frame
         if split(identifier).pgn == EXTENDED_CONTROL and data[0] == REQUEST_TO_SEND:
-            found.append([])
-        found[-1].append(one)
-    return found
+            groups.append([])
+        groups[-1].append(recorded)
+    return groups
 
 
 @pytest.mark.parametrize("number", [0, 1], ids=["received", "sent"])
-def test_frame_by_frame_as_with_the_peer(number: int) -> None:
+def test_frames_match_recorded_exchange_with_peer(number: int) -> None:
     gateway = Transport()
     gateway.set_address(GATEWAY)
     events = []
     if number:
         gateway.send(PROPRIETARY, DATA, destination=PEER, now_ns=0)
-    ours = gateway.to_send()
-    for one in transfers()[number]:
-        identifier, data, time_ns = one.frame
-        if one.is_sent:
-            assert ours.pop(0)[:2] == (identifier, data)
+    outgoing = gateway.to_send()
+    for recorded in transfers()[number]:
+        identifier, data, time_ns = recorded.frame
+        if recorded.is_sent:
+            assert outgoing.pop(0)[:2] == (identifier, data)
         else:
             events += gateway.receive(split(identifier), data, 0, time_ns)
-            ours += gateway.to_send()
-    assert ours == []
+            outgoing += gateway.to_send()
+    assert outgoing == []
     if number:
         assert events == [Sent(1, is_confirmed=True)]
     else:

@@ -1,4 +1,4 @@
-"""The gateway's driver and `can-j1939` in a process of its own, on a bus between them."""
+"""Interoperability of the gateway's driver with `can-j1939` in a subprocess, on a shared bus."""
 
 from __future__ import annotations
 
@@ -55,11 +55,14 @@ class Node(LinePeer):
 
 @pytest.fixture
 def wire() -> Iterator[tuple[Node, str]]:
-    """The other node, and the adapter that is left for the gateway."""
+    """The peer node, and the name of the adapter for the gateway."""
     require("can-j1939")
     program = Path(__file__).with_name("j1939_peer.py")
-    with slcan_wire() as (here, there), line_peer(Node, [sys.executable, str(program), there]) as node:
-        yield node, here
+    with (
+        slcan_wire() as (local_channel, peer_channel),
+        line_peer(Node, [sys.executable, str(program), peer_channel]) as node,
+    ):
+        yield node, local_channel
 
 
 def driver_of(channel: str, sink: Received, *, name: int = HIGH) -> CanDriver:
@@ -73,7 +76,7 @@ def driver_of(channel: str, sink: Received, *, name: int = HIGH) -> CanDriver:
 
 
 @pytest.mark.interop
-def test_long_messages_and_faults_go_both_ways(wire: tuple[Node, str]) -> None:
+def test_long_messages_and_faults_are_received(wire: tuple[Node, str]) -> None:
     asyncio.run(_both_ways(*wire))
 
 
@@ -122,7 +125,7 @@ def test_the_lower_name_keeps_an_address(wire: tuple[Node, str], name: int, stat
 
 
 async def _contention(node: Node, channel: str, name: int, state: int) -> None:
-    """The other node wants the gateway's address. States: 2 is normal, 3 cannot claim."""
+    """Let the peer claim the gateway's address. States: 2 is normal, 3 is cannot claim."""
     sink = Received()
     driver = driver_of(channel, sink, name=name)
     async with running(driver):

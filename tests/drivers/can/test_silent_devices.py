@@ -1,4 +1,4 @@
-"""Devices that say nothing until they are commanded."""
+"""Devices that send nothing until they receive a command."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from tests.drivers.can.driver_rig import SITE, running
 from tests.drivers.can.rig import Received, command, make, until
 
 
-def test_a_silent_device_takes_commands() -> None:
+def test_silent_device_accepts_commands() -> None:
     asyncio.run(_silent())
 
 
@@ -18,7 +18,7 @@ async def _silent() -> None:
     with can.Bus(interface="virtual", channel="silent") as peer:
         async with running(driver):
             await until(lambda: driver.report(0).is_up)
-            protocol.host.state("pump", "none of its messages come any more")
+            protocol.host.state("pump", "all of its messages have stopped arriving")
             assert next(iter(driver.report(0).devices)).state == "demoted"
             assert driver.offline_reason("pump") == ""
             result = await driver.execute(command("pump", "speed", 77), lambda: None)

@@ -1,6 +1,6 @@
-"""A socket in the place of one of AF_CAN, which build machines do not have: UDP on loopback.
+"""A loopback UDP socket as a substitute for AF_CAN, which build machines lack.
 
-The kernel treats both alike in what the driver uses: whole frames, time stamps, its count of drops.
+Both behave alike in the features that the driver uses: complete frames, timestamps and the drop count.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ CAN0 = InterfaceState(name="can0", is_up=True, kind="can", mtu=16, bitrate=500_0
 
 
 class UdpWire:
-    """Both ends: `near` is the gateway's, `far` the bus."""
+    """A socket pair: `near` is the gateway's end, and `far` is the bus."""
 
     def __init__(self) -> None:
         self.near = _bound()
@@ -25,7 +25,7 @@ class UdpWire:
         self.far.settimeout(patience(10))
 
     def say(self, identifier: int, data: bytes, *, length: int | None = None) -> None:
-        """A frame as linux/can.h has it."""
+        """Send a frame to the gateway, in the layout of linux/can.h."""
         self.far.send(struct.pack("=IB3x8s", identifier, len(data) if length is None else length, data))
 
     def close(self) -> None:
@@ -34,6 +34,6 @@ class UdpWire:
 
 
 def _bound() -> socket.socket:
-    made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    made.bind(("127.0.0.1", 0))
-    return made
+    sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    sock.bind(("127.0.0.1", 0))
+    return sock

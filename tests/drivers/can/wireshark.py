@@ -1,4 +1,4 @@
-"""Wireshark as judge of CAN frames: what it finds in them."""
+"""Decode CAN frames with Wireshark, as an independent reference."""
 
 from __future__ import annotations
 
@@ -14,12 +14,15 @@ SOCKETCAN = 227  # link type of a capture
 
 
 def dissect(folder: Path, frames: Iterable[tuple[int, bytes]], fields: Sequence[str]) -> list[list[str]]:
-    """These fields (`PROTOCOL.NAME`) of each frame. `frames`: identifier with its flags, and data."""
+    """Return the given fields (`PROTOCOL.NAME`) of each frame.
+
+    A frame is an identifier with flags, and data.
+    """
     capture, protocol = folder / "frames.pcap", fields[0].partition(".")[0]
     octets = [struct.pack(">IB3x", identifier, len(data)) + data for identifier, data in frames]
     subprocess.run(
         [require("text2pcap"), "-q", "-l", str(SOCKETCAN), "-", str(capture)],
-        input="".join(f"000000 {one.hex(' ')}\n" for one in octets).encode(),
+        input="".join(f"000000 {packet.hex(' ')}\n" for packet in octets).encode(),
         check=True,
         capture_output=True,
         timeout=patience(30),
