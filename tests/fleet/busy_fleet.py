@@ -1,4 +1,4 @@
-"""A fleet in which something of everything happens, behind the socket of a gateway's fleet server."""
+"""Sample fleets with gateways in every state, served on the fleet server's local socket."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ HEALTHY = Condition(
 
 
 def live_report(gateway, condition=HEALTHY, **fields):
-    """Return a report of a current agent."""
+    """Return a report as an up-to-date agent sends it."""
     report = Report(gateway=gateway, group="plants", condition=condition, ask_s=900, remote_support=True)
     return replace(report, **{"run": "first", **fields})
 
 
 def troubled_fleet():
-    """36 pumping stations, of which the first few have one problem each."""
+    """Return a fleet of 36 pumping stations, of which the first few have one problem each."""
     names = [f"pump-{number:02}" for number in range(1, 37)]
     fleet = CoordinatedFleet(names, rollout(1, kind="configuration", name="site", version="7"))
     installed = (
@@ -70,7 +70,10 @@ def troubled_fleet():
 
 
 def busy_fleet(failure=FEWER_TAGS):
-    """300 pumping stations: maps (1) are stopped in their second stage, a release (2) is in its first."""
+    """Return a fleet of 300 pumping stations with two roll-outs.
+
+    Roll-out 1 (maps) is stopped in its second stage. Roll-out 2 (a release) is in its first stage.
+    """
     names = [f"pump-{number:03}" for number in range(1, 301)]
     fleet = CoordinatedFleet(
         names,
@@ -78,7 +81,7 @@ def busy_fleet(failure=FEWER_TAGS):
         rollout(2, kind="release", name="gateway", version="0.2.0", stages=("5", "all")),
     )
 
-    def says(gateway, maps, release="ready", reason=""):
+    def report(gateway, maps, release="ready", reason=""):
         version, since_ms = ("1.4", START_MS) if maps == "kept" else ("1.3", START_MS - 40 * 86_400_000)
         installed = (
             Installed(kind="release", name="gateway", version="0.1.0"),
@@ -93,15 +96,15 @@ def busy_fleet(failure=FEWER_TAGS):
         site = ("north", "harbour", "hills")[int(gateway[-1]) % 3]
         fleet.check_in(live_report(gateway, site=site, installed=installed, updates=updates))
 
-    says(names[-1], "fetching", "fetching")  # and no more after that
+    report(names[-1], "fetching", "fetching")  # its last report
     fleet.wait(3 * 3600)
     for gateway in names[:21]:
-        says(gateway, "kept", "watching" if gateway in names[:5] else "ready")
+        report(gateway, "kept", "watching" if gateway in names[:5] else "ready")
     fleet.wait(60)
-    says(names[21], "refused", reason="maps/acme.yaml:12:7: found the type 'flaot32', expected float32")
-    says(names[22], "failed", reason=failure)
+    report(names[21], "refused", reason="maps/acme.yaml:12:7: found the type 'flaot32', expected float32")
+    report(names[22], "failed", reason=failure)
     for gateway in names[23:-1]:
-        says(gateway, "ready", "fetching")
+        report(gateway, "ready", "fetching")
     waits = rollout(3, kind="configuration", name="ward", version="7")
     fleet.awaiting = {"hospital": GroupPlan(group="hospital", rollouts=(waits,))}
     fleet.publish(group="hospital")
@@ -109,13 +112,13 @@ def busy_fleet(failure=FEWER_TAGS):
 
 
 def busy_agent():
-    """The actions of the agent of a gateway that waits for one update, fetches one and has refused one."""
+    """Return the actions of an agent with three updates: one pending, one downloading and one rejected."""
     offers = (
         OfferView(rollout=1, kind="maps", name="meters", version="1.4"),
         OfferView(rollout=2, kind="release", name="gateway", version="0.3.0"),
         OfferView(rollout=3, kind="configuration", name="riverside", version="7"),
     )
-    fault = "maps/acme.yaml:12:7: found the type 'flaot32', expected float32"
+    error = "maps/acme.yaml:12:7: found the type 'flaot32', expected float32"
     report = Report(
         gateway="gw1",
         group="hospitals",
@@ -124,14 +127,14 @@ def busy_agent():
             Installed(kind="maps", name="meters", version="1.3", since_ms=START_MS - 40 * 86_400_000),
         ),
         updates=(
-            Update(rollout=1, phase="refused", reason=fault, since_ms=START_MS),
+            Update(rollout=1, phase="refused", reason=error, since_ms=START_MS),
             Update(rollout=2, phase="fetching", fetched_bytes=2, total_bytes=5, since_ms=START_MS),
             Update(rollout=3, phase="waiting", reason="for its window, Sunday 02:00", since_ms=START_MS),
         ),
     )
     identity = Identity(gateway="gw1", group="hospitals", url="https://fleet.example:8443", is_paired=True)
 
-    async def status(_question):
+    async def status(_request):
         return AgentView(identity=identity, report=report, offers=offers, contact_ms=START_MS)
 
     return {"status": status}
@@ -139,7 +142,7 @@ def busy_agent():
 
 @contextlib.contextmanager
 def served(path, actions):
-    """These actions, at a socket."""
+    """Serve `actions` on the Unix socket at `path`."""
     path.parent.mkdir(parents=True, exist_ok=True)
     background = Background()
     server = background.call(serve(path, actions))

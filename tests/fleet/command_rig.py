@@ -7,5 +7,5 @@ from click.testing import CliRunner
 from gateway.cli.main import cli
 
 
-def run(state, *words):
-    return CliRunner().invoke(cli, ["fleet", *words, "--state", str(state)], catch_exceptions=False)
+def run(state, *args):
+    return CliRunner().invoke(cli, ["fleet", *args, "--state", str(state)], catch_exceptions=False)

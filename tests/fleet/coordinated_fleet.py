@@ -1,4 +1,4 @@
-"""A `Coordinator` over a store in memory, with a clock that the test moves."""
+"""A `Coordinator` with an in-memory store and a clock that the test advances."""
 
 from __future__ import annotations
 
@@ -63,10 +63,10 @@ def rollout(number=1, *, kind="maps", name="meters", version="1.4", **policy):
     )
 
 
-def at_once(work):
-    """The result of a coroutine that never has to wait."""
+def at_once(coroutine):
+    """Run a coroutine that never suspends, and return its result."""
     try:
-        work.send(None)
+        coroutine.send(None)
     except StopIteration as done:
         return done.value
     raise AssertionError("it waits")
@@ -127,14 +127,14 @@ class CoordinatedFleet:
         at_once(self.coordinator.each_second())
 
     def ask(self, action, **arguments):
-        question = Question(action=action, by="vera", arguments=arguments)
-        return at_once(self.coordinator.actions()[action](question))
+        request = Question(action=action, by="vera", arguments=arguments)
+        return at_once(self.coordinator.actions()[action](request))
 
     def rollout(self, number=1):
-        return next(one for one in self.coordinator.view().rollouts if one.number == number)
+        return next(rollout for rollout in self.coordinator.view().rollouts if rollout.number == number)
 
     def gateway(self, name):
-        return next(one for one in self.coordinator.view().gateways if one.gateway == name)
+        return next(gateway for gateway in self.coordinator.view().gateways if gateway.gateway == name)
 
     def waits_for(self, name):
         return self.gateway(name).updates[0].reason

@@ -40,7 +40,10 @@ def no_secret(file: Path) -> str:
 
 
 class SignedRepository:
-    """Its keys lie beside it. `now_ms` is the date of what it signs next: a test may set it."""
+    """A signed repository with its keys in a sibling directory.
+
+    `now_ms` is the timestamp of the next signature. A test may set it.
+    """
 
     def __init__(self, folder: Path, *, now_ms: int | None = None) -> None:
         self._place_at(folder)
@@ -55,7 +58,10 @@ class SignedRepository:
         self.source = FolderSource(folder)
 
     def copy(self, folder: Path) -> SignedRepository:
-        """With the same keys, but for the approver's. Quicker than a new one."""
+        """Copy the repository and all its keys except the approver's.
+
+        This is faster than creating a new one.
+        """
         other = copy.copy(self)
         other._place_at(folder)
         shutil.copytree(self.folder, other.folder)
@@ -63,11 +69,14 @@ class SignedRepository:
         return other
 
     def editing(self, *keys: Path) -> AbstractContextManager[Editor]:
-        """For all that has no method here."""
+        """Open an `Editor`, for operations that have no method in this class."""
         return editing(self.folder, KeyRing(keys or [self.keys], no_secret), self.now_ms)
 
     def add(self, kind: Kind, name: str, version: str, files: Path | Files, **fields: Any) -> Manifest:
-        """`fields`: those of `Manifest`, such as `needs`. A configuration is one for all, not encrypted."""
+        """Add a version. `fields` are `Manifest` fields, such as `needs`.
+
+        A configuration is added unencrypted, for all gateways.
+        """
         if kind == "configuration":
             return self.add_configuration(name, version, files, **fields)
         with tempfile.TemporaryDirectory() as work, self.editing() as editor:
@@ -87,26 +96,30 @@ class SignedRepository:
         encrypt_for: Mapping[str, str] = {},
         **fields: Any,
     ) -> Manifest:
-        """`encrypt_for`: public keys by gateway. Only these gateways get it then."""
-        found = _as_bytes(files)
-        own = {
-            gateway: write_piece(self.folder, pack_configuration(found, gateway=gateway, public_key=key))
+        """Add a configuration version.
+
+        `encrypt_for` maps gateway names to public keys. If it is given, only those gateways receive the
+        configuration.
+        """
+        contents = _as_bytes(files)
+        per_gateway = {
+            gateway: write_piece(self.folder, pack_configuration(contents, gateway=gateway, public_key=key))
             for gateway, key in encrypt_for.items()
         }
-        for_all = None if own else write_piece(self.folder, pack_configuration(found))
+        for_all = None if per_gateway else write_piece(self.folder, pack_configuration(contents))
         return self.add_manifest(
             Manifest(
                 kind="configuration",
                 name=name,
                 version=version,
                 configuration=for_all,
-                configurations=own,
+                configurations=per_gateway,
                 **fields,
             )
         )
 
     def add_manifest(self, manifest: Manifest) -> Manifest:
-        """Sign it as it is."""
+        """Sign and add `manifest` unchanged."""
         with self.editing() as editor:
             versions.add_manifest(editor, manifest)
         return manifest
@@ -120,7 +133,7 @@ class SignedRepository:
         to: str | Sequence[str] = "plants",
         policy: Policy = AT_ONCE,
     ) -> Rollout:
-        """Groups that are not there are made."""
+        """Publish a version to the groups in `to`, creating any that do not exist."""
         groups = [to] if isinstance(to, str) else to
         with self.editing() as editor:
             for group in groups:
@@ -139,12 +152,12 @@ class SignedRepository:
         policy: Policy = AT_ONCE,
         **fields: Any,
     ) -> Rollout:
-        """`add` and `publish`."""
+        """Add a version and publish it."""
         self.add(kind, name, version, files, **fields)
         return self.publish(kind, name, version, to=to, policy=policy)
 
     def require_approval(self, group: str) -> None:
-        """From now on what is published to the group waits for `approve`."""
+        """Make later publications to `group` wait for `approve`."""
         public = self.approver_keys / "approver.pub"
         if not public.exists():
             make_key(self.approver_keys, "approver")
@@ -153,25 +166,25 @@ class SignedRepository:
         self.approve()
 
     def approve(self) -> None:
-        """The approver signs all that waits, and it is published."""
+        """Sign all pending changes with the approver's key, which publishes them."""
         with self.editing(self.approver_keys, self.keys) as editor:
             for change in editor.waiting:
                 editor.approve(change.code)
 
     def move(self, gateway: str, *, source: str, destination: str) -> None:
-        """The new group is made where it is not there."""
+        """Move a gateway to another group, creating that group if necessary."""
         with self.editing() as editor:
             if destination not in editor.state.groups:
                 roles.set_group(editor, destination)
             plans.move(editor, [gateway], source=source, destination=destination)
 
     def renew(self, *names: str) -> None:
-        """A new publication. `renew("root")` makes a new root."""
+        """Create a new publication. `renew("root")` also creates a new root."""
         with self.editing() as editor:
             roles.renew(editor, names)
 
     def verified(self, group: str = "plants", *, machine: str = "x86_64", python: str = "3.11") -> Verified:
-        """What a gateway that has just joined is offered."""
+        """Return the verified offers for a gateway that has just joined `group`."""
         with tempfile.TemporaryDirectory() as trust:
             begin_trust(Path(trust), self.root)
             return verify(
@@ -182,6 +195,8 @@ class SignedRepository:
 def _as_bytes(files: Path | Files) -> dict[str, bytes]:
     if isinstance(files, Path):
         return {
-            one.relative_to(files).as_posix(): one.read_bytes() for one in files.rglob("*") if one.is_file()
+            file.relative_to(files).as_posix(): file.read_bytes()
+            for file in files.rglob("*")
+            if file.is_file()
         }
     return {path: data.encode() if isinstance(data, str) else data for path, data in files.items()}

@@ -41,13 +41,13 @@ def test_each_problem_is_a_reason_for_attention():
 def test_the_command_shows_conditions_and_marks_old_and_unknown_ones(tmp_path):
     with served_at(tmp_path, troubled_fleet()):
         lines = [" ".join(line.split()) for line in run(tmp_path, "status", "--all").output.splitlines()]
-        found = json.loads(run(tmp_path, "status", "not running", "--json").output)["gateways"]
+        gateways = json.loads(run(tmp_path, "status", "not running", "--json").output)["gateways"]
     assert "pump-01 plants 55 min ago was ok 48 of 48 none 5.2 GB none" in lines
     assert "pump-02 plants 5 min ago not running unknown unknown 4.9 GB none" in lines
     assert "pump-04 plants 5 min ago ok 48 of 48 41.0 MB, 3.1 h 5.2 GB none" in lines
     assert "pump-08 plants 5 min ago unknown unknown unknown unknown unknown" in lines
     assert "! the gateway is not running" in lines
-    assert [(gateway["gateway"], gateway["condition"]["process"]) for gateway in found] == [
+    assert [(gateway["gateway"], gateway["condition"]["process"]) for gateway in gateways] == [
         ("pump-02", "stopped")
     ]
 
@@ -56,7 +56,7 @@ def test_the_command_shows_conditions_and_marks_old_and_unknown_ones(tmp_path):
     ("reason", "needs_attention"),
     [(f"{NO_DISK_SPACE}: found 3 MB", True), (CLOCK_IS_BEHIND, True), ("its window opens on Sun", False)],
 )
-def test_a_wait_that_does_not_end_automatically_needs_attention(fleet, reason, needs_attention):
+def test_wait_that_does_not_end_automatically_needs_attention(fleet, reason, needs_attention):
     fleet.check_in(live_report("pump", None, updates=(Update(rollout=1, phase="waiting", reason=reason),)))
     assert fleet.gateway("pump").needs_attention is needs_attention
 
@@ -122,14 +122,14 @@ def test_only_agents_that_run_at_the_same_time_are_clones(fleet, runs, pause_s, 
 
 
 @pytest.mark.parametrize("survivor", "AB")
-def test_the_finding_ends_when_one_machine_is_switched_off(fleet, survivor):
+def test_clone_warning_clears_when_one_machine_is_switched_off(fleet, survivor):
     for letter in "ABABA" + survivor * 8:
         fleet.wait(450)
         fleet.check_in(live_report("pump", run=letter))
     assert not fleet.gateway("pump").needs_attention
 
 
-def test_a_new_key_ends_the_finding(fleet):
+def test_new_key_clears_the_clone_warning(fleet):
     for letter in "ABABA":
         fleet.check_in(live_report("pump", run=letter))
     fleet.admit("pump", key="new")

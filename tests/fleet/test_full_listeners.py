@@ -20,7 +20,7 @@ from tests.fleet.server.servers import RunningServer
 from tests.system.waiting import LOOPBACK, until
 
 
-def test_a_finding_is_logged_once_and_ends(caplog: pytest.LogCaptureFixture) -> None:
+def test_full_listener_is_logged_once_and_the_warning_clears(caplog: pytest.LogCaptureFixture) -> None:
     listeners, load = FullListeners(), ListenerLoad(connections=0, limit=8, turned_away=1)
     for now_ns in (0, TURNED_AWAY_NS - 1):
         listeners.observe("share", load, now_ns)
@@ -29,19 +29,19 @@ def test_a_finding_is_logged_once_and_ends(caplog: pytest.LogCaptureFixture) -> 
         }
     listeners.observe("share", load, TURNED_AWAY_NS)
     assert not listeners.troubles
-    assert caplog.messages.count("a listener is full") == 1
+    assert caplog.messages.count("listener is full") == 1
 
 
-def test_the_server_reports_it(tmp_path: Path) -> None:
+def test_server_reports_a_full_listener(tmp_path: Path) -> None:
     with closing(RunningServer(tmp_path, limits=Limits(strangers=4))) as server, ExitStack() as links:
         for _ in range(5):
             links.enter_context(socket.create_connection((LOOPBACK, server.port)))
-        trouble = "listen (unidentified peers): the listener is or was recently full (limit: 4 connections)"
-        until(lambda: trouble in server.view().troubles, "the server reports it")
+        warning = "listen (unidentified peers): the listener is or was recently full (limit: 4 connections)"
+        until(lambda: warning in server.view().troubles, "the server reports it")
 
 
 @pytest.mark.long
-def test_the_agent_reports_it(tmp_path: Path) -> None:
+def test_agent_reports_a_full_listener(tmp_path: Path) -> None:
     port = free_port()
     with closing(RunningServer(tmp_path)) as server, ExitStack() as links:
         gateway = paired(server, "pump-7", share=ShareSettings(listen=Address(LOOPBACK, port)))
@@ -52,4 +52,4 @@ def test_the_agent_reports_it(tmp_path: Path) -> None:
             lambda: "share: the listener is or was recently full" in str(gateway.ask().warnings(0)),
             "the agent reports it",
         )
-        assert "a listener is full" in gateway.log
+        assert "listener is full" in gateway.log

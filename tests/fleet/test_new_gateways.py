@@ -14,8 +14,10 @@ from gateway.fleet.rollout import ManifestReference
 from gateway.fleet.trust.configurations import make_decryption_key, open_configuration, pack_configuration
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 
-NOTHING = "configuration site 2 has nothing for the gateway new"
-OTHER_KEY = "the configuration is not encrypted for new with its present key. If the gateway has joined anew"
+NOTHING = "configuration site 2 does not include the gateway new"
+OTHER_KEY = (
+    "the configuration is not encrypted for new with its current key. If the gateway has rejoined the fleet"
+)
 
 
 def configuration(number=1, **policy):
@@ -26,7 +28,7 @@ def extended(original):
     return replace(original, manifests=(ManifestReference(path="configuration", sha256="0" * 64),))
 
 
-def test_the_server_recognises_what_agent_and_installer_say():
+def test_server_recognises_not_included_errors_from_agent_and_installer():
     with pytest.raises(UpdateRefused) as nothing:
         needed_pieces(Manifest(kind="configuration", name="site", version="2"), "new", None, None)
     packed = pack_configuration({}, gateway="new", public_key=make_decryption_key()[1])
@@ -38,7 +40,7 @@ def test_the_server_recognises_what_agent_and_installer_say():
 
 
 @pytest.mark.parametrize("phase", ["refused", "waiting"])
-def test_a_gateway_without_a_configuration_waits_and_holds_up_no_stage(phase):
+def test_gateway_without_a_configuration_waits_and_blocks_no_stage(phase):
     fleet = CoordinatedFleet(["old", "new"], configuration(stages=("2", "all")))
     fleet.says("new", phase, attempt=0, reason=NOTHING)
     assert fleet.may_start("old")
@@ -58,7 +60,7 @@ def test_a_gateway_without_a_configuration_waits_and_holds_up_no_stage(phase):
 
 
 @pytest.mark.parametrize("is_extended_first", [False, True])
-def test_an_installer_that_could_not_decrypt_tries_again_after_the_extension(is_extended_first):
+def test_failed_decryption_is_retried_after_the_rollout_is_extended(is_extended_first):
     fleet = CoordinatedFleet(["new"], configuration())
     assert fleet.may_start("new")
     if is_extended_first:
@@ -83,7 +85,7 @@ def test_an_extension_does_not_restart_a_roll_out(action, state):
 
 
 @pytest.mark.parametrize("action", ["stop", "return"])
-def test_a_gateway_that_joins_during_a_held_roll_out_gets_what_the_others_run(action):
+def test_gateway_joining_a_halted_rollout_gets_the_version_the_others_run(action):
     good, bad, newest = (rollout(number, version=str(number)) for number in (1, 2, 3))
     fleet = CoordinatedFleet(["old", "new"], newest)
     fleet.plans = {"plants": replace(fleet.plans["plants"], earlier=(good, bad))}
@@ -97,7 +99,7 @@ def test_a_gateway_that_joins_during_a_held_roll_out_gets_what_the_others_run(ac
     assert not fleet.says("old", "ready", number=3, installed=runs).fallbacks
     orders = fleet.says("new", "ready", number=3)
     assert (orders.fallbacks, orders.start, orders.recalled) == ((1,), (), (3,) * (action == "return"))
-    both = (Update(rollout=1, phase="ready"), Update(rollout=3, phase="ready"))
-    assert fleet.says("new", "ready", updates=both).start == (Permit(rollout=1),)
+    updates = (Update(rollout=1, phase="ready"), Update(rollout=3, phase="ready"))
+    assert fleet.says("new", "ready", updates=updates).start == (Permit(rollout=1),)
     assert fleet.gateway("new").updates[0].title == "maps meters 1"
     assert not fleet.says("new", "ready", number=3, installed=runs).fallbacks

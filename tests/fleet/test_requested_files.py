@@ -70,7 +70,7 @@ def test_only_the_requested_gateway_uploads_and_only_an_intact_file_is_offered(s
 
 
 @pytest.mark.parametrize(("remote_support", "reason"), [(None, "too old"), (False, "remote_support: false")])
-def test_a_gateway_that_cannot_upload_is_named_at_once(server, remote_support, reason):
+def test_request_fails_immediately_if_the_gateway_cannot_upload(server, remote_support, reason):
     server.fleet.check_in(live_report("pump-0", remote_support=remote_support))
     with pytest.raises(FleetError, match=reason):
         server.request()
@@ -93,7 +93,7 @@ def test_a_file_that_is_too_large_fails(server):
 @reaches("gateway.fleet.server.requested_files.FILES_MAX")
 def test_a_finished_request_makes_room_for_a_new_one(server):
     keys = [server.request(name) for name in NAMES[:-1]]
-    with pytest.raises(FleetError, match="waiting already"):
+    with pytest.raises(FleetError, match="already pending"):
         server.request(NAMES[-1])
     server.upload(keys[0], 0, b"abcdef")
     server.request(NAMES[-1])

@@ -1,4 +1,4 @@
-"""Whose turn it is, when the next stage begins, and when a roll-out stops."""
+"""Roll-out progress: which gateway may start, when the next stage starts, and when a roll-out stops."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ def test_size_of_a_stage(stage, gateways, size):
     assert stage_size(stage, gateways) == size
 
 
-def test_the_next_stage_begins_after_the_first_has_kept_it_and_the_pause_is_over():
+def test_next_stage_starts_after_the_first_succeeds_and_the_pause_ends():
     fleet = CoordinatedFleet(TEN, rollout(stages=("2", "50%"), pause_s=3000))
     assert starters(fleet) == ["gw0", "gw1"]
-    assert fleet.waits_for("gw5") == "waits for the next stage"
+    assert fleet.waits_for("gw5") == "waiting for the next stage"
     fleet.says("gw0", "kept")
     fleet.says("gw1", "watching")
     fleet.wait(3000)
     assert starters(fleet, TEN[2:]) == []
-    assert fleet.rollout().reason == "waits for 1 more gateway to keep it"
+    assert fleet.rollout().reason == "waiting for 1 more gateway to keep it"
     fleet.says("gw1", "kept")
     fleet.wait(2400)
-    assert (fleet.rollout().state, fleet.rollout().reason) == ("pausing", "the next stage begins in 10 min")
+    assert (fleet.rollout().state, fleet.rollout().reason) == ("pausing", "the next stage starts in 10 min")
     assert starters(fleet, TEN[2:]) == []
     assert fleet.notifications == 0
     fleet.wait(600)
@@ -56,7 +56,7 @@ def test_the_next_stage_begins_after_the_first_has_kept_it_and_the_pause_is_over
     assert [(event.event, event.reason) for event in fleet.events] == [("finished", "10 kept it, 0 failed")]
 
 
-def test_a_clock_that_is_set_ends_no_pause_and_fails_nobody():
+def test_wall_clock_jump_neither_ends_a_pause_nor_fails_a_gateway():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",), pause_s=3600))
     assert starters(fleet) == ["gw0"]
     fleet.clock.set_by_s += 86_400
@@ -68,7 +68,7 @@ def test_a_clock_that_is_set_ends_no_pause_and_fails_nobody():
     assert fleet.rollout().state == "pausing"
 
 
-def test_a_stage_that_is_smaller_than_the_one_before_costs_no_second_pause():
+def test_stage_smaller_than_the_previous_one_adds_no_second_pause():
     fleet = CoordinatedFleet(TEN, rollout(stages=("2", "10%", "all"), pause_s=60))
     for gateway in starters(fleet):
         fleet.says(gateway, "kept")
@@ -76,7 +76,7 @@ def test_a_stage_that_is_smaller_than_the_one_before_costs_no_second_pause():
     assert starters(fleet, TEN[2:]) == TEN[2:]
 
 
-def test_a_gateway_that_failed_is_no_evidence_for_its_stage():
+def test_failed_gateway_does_not_count_towards_its_stage():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1", "all"), failures_max=2))
     assert starters(fleet) == ["gw0"]
     fleet.says("gw0", "failed", reason="12 tags fewer are good")
@@ -85,13 +85,13 @@ def test_a_gateway_that_failed_is_no_evidence_for_its_stage():
     assert fleet.rollout().stage == 1
 
 
-def test_one_failure_too_many_stops_it_and_says_where_and_why():
+def test_exceeding_the_failure_limit_stops_the_rollout_with_a_reason():
     fleet = CoordinatedFleet(TEN, rollout(stages=("3",), failures_max=1))
     assert starters(fleet) == TEN[:3]
     fleet.says("gw0", "refused", reason="gateway.yaml:7:3: found the map acme, expected a known one")
     assert fleet.rollout().state == "running"
     fleet.says("gw1", "failed", reason="no value reaches the broker")
-    assert starters(fleet, TEN[2:]) == []  # not even gw2, whose permit was lost on its way
+    assert starters(fleet, TEN[2:]) == []  # not even gw2, whose permit was lost in transit
     view = fleet.rollout()
     assert (view.state, view.reason) == (
         "stopped",
@@ -102,7 +102,7 @@ def test_one_failure_too_many_stops_it_and_says_where_and_why():
     assert fleet.waits_for("gw5") == "the roll-out is stopped"
 
 
-def test_a_gateway_that_never_comes_back_stops_it():
+def test_gateway_that_stops_reporting_stops_the_rollout():
     """eclipse-hawkbit/hawkbit#693"""
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",), silent_s=3600))
     assert starters(fleet) == ["gw0"]
@@ -110,22 +110,22 @@ def test_a_gateway_that_never_comes_back_stops_it():
     fleet.wait(3600)
     assert fleet.rollout().state == "running"
     fleet.wait(1)
-    assert fleet.rollout().reason == "gw0 failed: silent for more than 60 min since its turn began"
+    assert fleet.rollout().reason == "gw0 failed: no report for more than 60 min since its turn began"
     assert fleet.gateway("gw0").updates[0].phase == "failed"
     assert starters(fleet, TEN[1:]) == []
 
 
-def test_who_kept_it_while_the_server_was_away_counts_once_it_tells():
-    """mendersoftware/mender#116. A person decides whether the roll-out goes on."""
+def test_success_during_a_server_outage_counts_once_reported():
+    """See mendersoftware/mender#116. An operator decides whether the roll-out continues."""
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
     fleet.wait(86_400)
-    kept = Installed(kind="maps", name="meters", version="1.4", rollout=1)
-    fleet.check_in(Report(gateway="gw0", group="plants", installed=(kept,)))
+    installed = Installed(kind="maps", name="meters", version="1.4", rollout=1)
+    fleet.check_in(Report(gateway="gw0", group="plants", installed=(installed,)))
     assert (fleet.rollout().state, fleet.rollout().kept, fleet.rollout().failed) == ("stopped", 1, 0)
 
 
-def test_a_gateway_that_reports_but_never_gets_further_has_failed():
+def test_gateway_that_reports_but_makes_no_progress_fails():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",), silent_s=600, watch_s=600))
     for _ in range(13):
         fleet.says("gw0", "ready")
@@ -135,7 +135,7 @@ def test_a_gateway_that_reports_but_never_gets_further_has_failed():
     assert fleet.rollout().failed == 1
 
 
-def test_silence_before_its_turn_is_no_failure():
+def test_not_reporting_before_its_turn_is_not_a_failure():
     fleet = CoordinatedFleet(TEN[:2], rollout())
     assert fleet.may_start("gw0")
     fleet.says("gw0", "kept")
@@ -146,7 +146,7 @@ def test_silence_before_its_turn_is_no_failure():
 
 
 @pytest.mark.parametrize("phase", ["retrying", "waiting"])
-def test_who_steps_back_without_failing_leaves_its_place_and_comes_again(phase):
+def test_gateway_that_defers_frees_its_slot_and_starts_later(phase):
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
     fleet.says("gw0", phase)
@@ -157,7 +157,7 @@ def test_who_steps_back_without_failing_leaves_its_place_and_comes_again(phase):
     assert fleet.rollout().failed == 0
 
 
-def test_going_on_excuses_the_failures_so_far_and_no_later_one():
+def test_resume_ignores_earlier_failures_but_not_later_ones():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
     fleet.says("gw0", "failed")
@@ -168,29 +168,29 @@ def test_going_on_excuses_the_failures_so_far_and_no_later_one():
     assert fleet.rollout().state == "stopped"
 
 
-def test_going_on_with_retry_gives_those_that_failed_a_second_attempt():
+def test_resume_with_retry_gives_failed_gateways_a_second_attempt():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     assert starters(fleet) == ["gw0"]
     fleet.says("gw0", "failed", attempt=1)
     fleet.ask("resume", rollout="1", retry="yes")
-    for _ in range(2):  # it tells of the first attempt until the second has begun
+    for _ in range(2):  # the gateway reports the first attempt until the second has started
         assert fleet.says("gw0", "failed", attempt=1).start == (Permit(rollout=1, attempt=2),)
     assert fleet.rollout().state == "running"
     fleet.says("gw0", "failed", attempt=2)
     assert fleet.rollout().state == "stopped"
 
 
-def test_members_of_a_cluster_go_one_at_a_time_and_only_while_all_are_there():
+def test_cluster_members_update_one_at_a_time_and_only_if_all_are_online():
     fleet = CoordinatedFleet(TEN[:3], rollout())
     assert starters(fleet, TEN[:3], cluster="north") == ["gw0"]
     assert fleet.waits_for("gw1") == "gw0 of its cluster is being updated"
     fleet.says("gw0", "kept", cluster="north")
     assert not fleet.may_start("gw1", cluster="north", away=(1,))
-    assert fleet.waits_for("gw1") == "member 1 of its cluster is away"
+    assert fleet.waits_for("gw1") == "member 1 of its cluster is offline"
     assert starters(fleet, TEN[1:3], cluster="north") == ["gw1"]
 
 
-def test_a_member_that_still_installs_a_replaced_rollout_holds_its_cluster():
+def test_member_still_installing_a_replaced_rollout_blocks_its_cluster():
     fleet = CoordinatedFleet(TEN[:2], rollout(1))
     assert fleet.may_start("gw0", cluster="north")
     fleet.says("gw0", "watching", cluster="north")
@@ -200,19 +200,19 @@ def test_a_member_that_still_installs_a_replaced_rollout_holds_its_cluster():
     assert not [key for key in fleet.store.records if key.startswith("turns/1/")]
 
 
-def test_a_gateway_gets_one_update_at_a_time_the_release_first():
+def test_gateway_gets_one_update_at_a_time_with_the_release_first():
     fleet = CoordinatedFleet(["gw0"], rollout(1), rollout(2, kind="release", name="gateway"))
     ready = (Update(rollout=1, phase="ready"), Update(rollout=2, phase="ready"))
     assert fleet.says("gw0", "ready", updates=ready).start == (Permit(rollout=2),)
 
 
-def test_returning_sends_back_those_that_have_it_and_a_cluster_one_by_one():
+def test_rollback_covers_updated_gateways_and_cluster_members_one_by_one():
     fleet = CoordinatedFleet(TEN[:4], rollout())
     for gateway in TEN[:3]:
         fleet.says(gateway, "kept", cluster="north")
     fleet.ask("return", rollout="#1", why="wrong scale")
     assert [fleet.says(gateway, "kept", cluster="north").go_back for gateway in TEN[:3]] == [(1,), (), ()]
-    assert fleet.waits_for("gw2") == "gw0 of its cluster returns first"
+    assert fleet.waits_for("gw2") == "gw0 of its cluster rolls back first"
     assert not fleet.may_start("gw3")
     for gateway in TEN[:3]:
         assert fleet.says(gateway, "kept", cluster="north").go_back == (1,)
@@ -220,30 +220,30 @@ def test_returning_sends_back_those_that_have_it_and_a_cluster_one_by_one():
     fleet.wait(1)
     assert (fleet.rollout().state, fleet.rollout().reason) == ("returned", "by vera: wrong scale")
     assert [line.did for line in fleet.ask("audit")][-2:] == [
-        "sent the gateways of roll-out 1 (maps meters 1.4) back: wrong scale",
-        "ended roll-out 1 (maps meters 1.4): all gateways are back",
+        "rolled back roll-out 1 (maps meters 1.4): wrong scale",
+        "ended roll-out 1 (maps meters 1.4): all gateways were rolled back",
     ]
 
 
 @pytest.mark.parametrize(
     ("action", "arguments", "refusal"),
     [
-        ("return", {"rollout": "1"}, "signed without a way back"),
+        ("return", {"rollout": "1"}, "does not allow the server to roll it back"),
         ("resume", {"rollout": "1"}, "roll-out 1 is running, expected stopped"),
-        ("stop", {"rollout": "9"}, "found the roll-out '9', expected the number of one: 1"),
-        ("stop", {}, "found no rollout"),
+        ("stop", {"rollout": "9"}, "found the roll-out '9', expected an existing roll-out number: 1"),
+        ("stop", {}, "missing argument rollout"),
         ("stop", {"rollout": "1", "why": "x" * 501}, "at most 500"),
-        ("shut-out", {"gateway": "nobody"}, "expected one of this fleet"),
+        ("shut-out", {"gateway": "nobody"}, "expected a member of this fleet"),
     ],
 )
-def test_what_cannot_be_done_is_refused_by_name(action, arguments, refusal):
+def test_invalid_actions_are_rejected_with_a_reason(action, arguments, refusal):
     fleet = CoordinatedFleet(TEN, rollout(may_return=False))
     with pytest.raises(FleetError, match=refusal):
         fleet.ask(action, **arguments)
     assert fleet.rollout().state == "running"
 
 
-def test_a_gateway_that_is_shut_out_gets_nothing_and_is_not_waited_for():
+def test_blocked_gateway_gets_nothing_and_is_not_waited_for():
     fleet = CoordinatedFleet(TEN[:2], rollout(stages=("1",)))
     assert starters(fleet, TEN[:2]) == ["gw0"]
     fleet.ask("shut-out", gateway="gw0", why="stolen")
@@ -253,14 +253,14 @@ def test_a_gateway_that_is_shut_out_gets_nothing_and_is_not_waited_for():
     assert fleet.rollout().gateways == 1
 
 
-def test_nobody_reports_for_another_gateway_or_group():
+def test_gateway_cannot_report_for_another_gateway_or_group():
     fleet = CoordinatedFleet(TEN, rollout())
     fleet.admit("ward", "hospital")
-    with pytest.raises(FleetError, match="found a report of gw1, expected one of gw0"):
+    with pytest.raises(FleetError, match="found a report from gw1, expected one from gw0"):
         at_once(fleet.coordinator.check_in("gw0", Report(gateway="gw1", group="plants")))
     fleet.says("ward", "failed")
     assert fleet.rollout().state == "running"
-    assert "nobody has moved it" in fleet.gateway("ward").trouble
+    assert "was never moved there" in fleet.gateway("ward").trouble
     fleet.publish(group="hospital", moves={"ward": "plants"})
     assert fleet.may_start("ward")
     assert fleet.rollout().gateways == 11
@@ -282,7 +282,7 @@ def test_a_report_from_a_stick_counts_unless_a_newer_one_is_known():
     assert (fleet.rollout().state, fleet.gateway("gw0").is_silent) == ("finished", False)
 
 
-def test_a_report_from_a_stick_in_the_middle_of_an_update_does_not_fail_by_silence():
+def test_stick_report_during_an_update_does_not_time_out():
     fleet = CoordinatedFleet(["gw0"], rollout())
     updates = (Update(rollout=1, phase="watching", attempt=1),)
     fleet.check_in(Report(gateway="gw0", group="plants", serial=1, updates=updates), by_stick=True)
@@ -290,7 +290,7 @@ def test_a_report_from_a_stick_in_the_middle_of_an_update_does_not_fail_by_silen
     assert fleet.rollout().state == "running"
 
 
-def test_a_server_that_starts_anew_goes_on_where_it_was():
+def test_restarted_server_resumes_the_rollout():
     fleet = CoordinatedFleet(TEN, rollout(stages=("2",), failures_max=1))
     assert starters(fleet) == ["gw0", "gw1"]
     fleet.says("gw0", "failed", reason="it hangs")
@@ -300,7 +300,7 @@ def test_a_server_that_starts_anew_goes_on_where_it_was():
     assert starters(fleet, TEN[2:]) == ["gw2"]
 
 
-def test_a_stop_that_did_not_reach_the_store_follows_from_the_failure_that_did():
+def test_unsaved_stop_is_derived_from_the_saved_failure_after_a_restart():
     fleet = CoordinatedFleet(TEN, rollout())
     running = fleet.store.records["rollouts/1"]
     fleet.says("gw0", "failed")
@@ -309,7 +309,7 @@ def test_a_stop_that_did_not_reach_the_store_follows_from_the_failure_that_did()
     assert starters(fleet, TEN[1:]) == []
 
 
-def test_no_permit_is_given_that_is_not_in_the_store():
+def test_permit_is_not_granted_until_it_is_stored():
     fleet = CoordinatedFleet(TEN, rollout(stages=("1",)))
     fleet.store.is_failing = True
     for _ in range(2):
@@ -321,7 +321,7 @@ def test_no_permit_is_given_that_is_not_in_the_store():
     assert starters(fleet, TEN[1:]) == []
 
 
-def test_a_report_that_says_nothing_new_is_not_written():
+def test_unchanged_report_is_not_written():
     fleet = CoordinatedFleet(TEN, rollout())
     fleet.says("gw0", "fetching", serial=1)
     writes = fleet.store.writes
@@ -330,7 +330,7 @@ def test_a_report_that_says_nothing_new_is_not_written():
     assert fleet.store.writes == writes
 
 
-def test_neighbours_are_those_of_the_same_site_that_share():
+def test_neighbours_are_sharing_gateways_of_the_same_site():
     fleet = CoordinatedFleet(TEN, rollout())
     for number, site in enumerate(["north", "north", "south", "north"]):
         fleet.says(f"gw{number}", "fetching", site=site, shares_at=f"http://gw{number}")
@@ -338,15 +338,15 @@ def test_neighbours_are_those_of_the_same_site_that_share():
     assert fleet.says("gw4", "fetching", site="north").neighbours == ("http://gw0", "http://gw1")
 
 
-def test_what_waits_for_approval_is_shown():
+def test_rollouts_awaiting_approval_are_shown():
     fleet = CoordinatedFleet(TEN, rollout(1))
     fleet.awaiting = {"plants": GroupPlan(group="plants", rollouts=(rollout(1), rollout(2, name="pumps")))}
     fleet.publish(rollout(1))
-    assert [one.title for one in fleet.coordinator.view().awaiting] == ["maps pumps 1.4"]
+    assert [pending.title for pending in fleet.coordinator.view().awaiting] == ["maps pumps 1.4"]
 
 
 @reaches("gateway.fleet.server.coordinator.AUDIT_LINES_MAX")
-def test_the_store_does_not_grow_with_the_years(monkeypatch):
+def test_store_size_is_bounded_over_many_rollouts(monkeypatch):
     monkeypatch.setattr(coordinator, "AUDIT_LINES_MAX", 30)
     fleet = CoordinatedFleet(TEN)
     sizes = []

@@ -17,12 +17,12 @@ def state(tmp_path):
         yield tmp_path
 
 
-def test_status_says_where_and_why_a_rollout_stopped_on_one_screen(state):
-    said = run(state, "status")
-    assert said.exit_code == 1
-    lines = said.output.splitlines()
+def test_status_shows_where_and_why_a_rollout_stopped_on_one_screen(state):
+    result = run(state, "status")
+    assert result.exit_code == 1
+    lines = result.output.splitlines()
     assert lines[0] == "300 gateways, 3 need attention"
-    assert "configuration ward 7 for hospital waits for a second person: gateway fleet approve" in lines
+    assert "configuration ward 7 for hospital is awaiting approval: gateway fleet approve" in lines
     assert "  21 of 300 run it, 2 failed, stage 2 of 3 (5, then 10%, then all)" in lines
     assert f"  stopped: pump-023 failed (2 failures, 1 allowed): {FEWER_TAGS}" in lines
     assert [line.split()[0] for line in lines if line.startswith("pump-")] == [
@@ -33,34 +33,34 @@ def test_status_says_where_and_why_a_rollout_stopped_on_one_screen(state):
     assert len(lines) < 45
 
 
-def test_words_find_gateways(state):
-    found = json.loads(run(state, "status", "HARBOUR", "meters 1.4", "watching", "--json").output)
-    assert [one["gateway"] for one in found["gateways"]] == ["pump-001", "pump-004"]
+def test_search_terms_filter_gateways(state):
+    status = json.loads(run(state, "status", "HARBOUR", "meters 1.4", "watching", "--json").output)
+    assert [gateway["gateway"] for gateway in status["gateways"]] == ["pump-001", "pump-004"]
     assert "no gateway has nowhere" in run(state, "status", "nowhere").output
 
 
-def test_people_steer_and_the_audit_names_them(state):
-    assert "running: waits for 9 more gateways" in run(state, "resume", "1", "--retry").output
+def test_control_commands_are_audited_with_the_user(state):
+    assert "running: waiting for 9 more gateways" in run(state, "resume", "1", "--retry").output
     assert run(state, "status").exit_code == 0
     assert ": a storm comes" in run(state, "stop", "2", "--why", "a storm comes").output
     assert "returning by terminal:" in run(state, "return", "1").output
     assert "shut out" in run(state, "shut-out", "pump-300", "--why", "stolen").output
     last = [json.loads(line) for line in run(state, "audit", "--json").output.splitlines()[-4:]]
-    assert [line["did"].split()[0] for line in last] == ["let", "stopped", "sent", "shut"]
+    assert [line["did"].split()[0] for line in last] == ["resumed", "stopped", "rolled", "shut"]
     assert all(line["by"].startswith("terminal:") for line in last)
 
 
-def test_what_a_gateway_says_stays_text(tmp_path):
+def test_control_characters_in_a_report_are_not_printed(tmp_path):
     with served_at(tmp_path, busy_fleet("\x1b[2Jgone\npump-999  plants  all is well")):
         output = run(tmp_path, "status").output
     assert "\x1b" not in output
     assert not [line for line in output.splitlines() if line.startswith("pump-999")]
 
 
-def test_without_a_server_it_says_which_of_two_things_is_the_case(tmp_path):
-    with pytest.raises(FleetError, match="keeps no fleet"):
+def test_status_distinguishes_unconfigured_from_unresponsive_server(tmp_path):
+    with pytest.raises(FleetError, match="is not a fleet server"):
         run(tmp_path, "status")
     (tmp_path / "fleet-server").mkdir()
     (tmp_path / "fleet-server/settings.json").touch()
-    with pytest.raises(FleetError, match="the fleet server does not answer"):
+    with pytest.raises(FleetError, match="the fleet server is not responding"):
         run(tmp_path, "status")

@@ -1,7 +1,9 @@
-"""1,000 simulated gateways, a tenth of them silent, slow or failing: a roll-out stops where it should.
+"""A roll-out to 1,000 simulated gateways stops where it should.
 
-The laws are judged from what the gateways did, not from what the server counted. Answers get lost, and the
-server starts anew now and then.
+A tenth of them are unresponsive, slow or failing.
+
+The invariants are checked against what the gateways did, not against the server's counters. Responses get
+lost, and the server restarts occasionally.
 """
 
 from __future__ import annotations
@@ -23,14 +25,14 @@ pytestmark = pytest.mark.simulation
 GATEWAYS = 1000
 ASK_S, WATCH_S, SILENT_S, PAUSE_S = 900, 600, 3600, 1800
 STAGES = (5, 100, GATEWAYS)
-KINDS = ("off", "vanishing", "slow", "failing")  # a fortieth each
+KINDS = ("off", "vanishing", "slow", "failing")  # 2.5 % of the gateways each
 
 
 class SimulatedGateway:
-    def __init__(self, name, kind, cluster, chance):
+    def __init__(self, name, kind, cluster, rng):
         self.name, self.kind, self.cluster = name, kind, cluster
-        self.fetched_s = chance.randrange(20_000 if kind == "slow" else 1800)
-        self.takes_s = WATCH_S + (2400 if kind == "slow" else chance.randrange(30, 120))
+        self.fetched_s = rng.randrange(20_000 if kind == "slow" else 1800)
+        self.takes_s = WATCH_S + (2400 if kind == "slow" else rng.randrange(30, 120))
         self.began_s = None
 
     def phase(self, now_s):
@@ -46,25 +48,25 @@ class SimulatedGateway:
 
 class Simulation:
     def __init__(self, seed, *, failures_max, is_broken=False, gateways=GATEWAYS):
-        self.chance = chance = random.Random(seed)
+        self.chance = rng = random.Random(seed)
         kinds = [KINDS[number % 4] if number < gateways // 10 else "good" for number in range(gateways)]
-        chance.shuffle(kinds)
+        rng.shuffle(kinds)
         self.clusters = {}
         self.gateways = []
         for number, kind in enumerate(kinds):
             cluster = f"site-{number // 3}" if number < gateways * 3 // 10 else None
             kind = "failing" if is_broken and kind != "off" else kind
-            self.gateways.append(SimulatedGateway(f"gw{number:04}", kind, cluster, chance))
+            self.gateways.append(SimulatedGateway(f"gw{number:04}", kind, cluster, rng))
             if cluster:
                 self.clusters.setdefault(cluster, []).append(self.gateways[-1])
         policy = {"watch_s": WATCH_S, "silent_s": SILENT_S, "pause_s": PAUSE_S, "failures_max": failures_max}
         self.fleet = CoordinatedFleet(
-            [one.name for one in self.gateways], rollout(stages=("5", "10%", "all"), **policy)
+            [gateway.name for gateway in self.gateways], rollout(stages=("5", "10%", "all"), **policy)
         )
         self.failures_max = failures_max
         self.begun = []
         self.told_failed = set()
-        self.restarts_s = sorted(chance.randrange(12_000) for _ in range(2))
+        self.restarts_s = sorted(rng.randrange(12_000) for _ in range(2))
         self.started_s = 0
 
     def run(self, until_s):
@@ -87,8 +89,8 @@ class Simulation:
 
     def check_in(self, gateway, now_s):
         phase = gateway.phase(now_s)
-        fellows = self.clusters.get(gateway.cluster, ())
-        away = tuple(number for number, one in enumerate(fellows) if one.is_gone())
+        members = self.clusters.get(gateway.cluster, ())
+        away = tuple(number for number, member in enumerate(members) if member.is_gone())
         reason = "no value reaches the broker" * (phase == "failed")
         orders = self.fleet.check_in(
             Report(
@@ -103,28 +105,28 @@ class Simulation:
         if phase == "failed":
             self.told_failed.add(gateway.name)
         if orders.start and self.chance.random() > 0.05:
-            self.judge_start(gateway, fellows, now_s)
+            self.judge_start(gateway, members, now_s)
             gateway.began_s = now_s
             self.begun.append(gateway)
         return 0 if phase in {"kept", "failed"} else max(600, orders.ask_again_s or ASK_S)
 
-    def judge_start(self, gateway, fellows, now_s):
+    def judge_start(self, gateway, members, now_s):
         assert gateway.began_s is None
         overdue = sum(
-            one.kind == "vanishing" and now_s - max(one.began_s, self.started_s) > SILENT_S + 1
-            for one in self.begun
+            other.kind == "vanishing" and now_s - max(other.began_s, self.started_s) > SILENT_S + 1
+            for other in self.begun
         )
         assert len(self.told_failed) + overdue <= self.failures_max, "it goes on after too many failures"
-        assert not any(one.is_gone() for one in fellows), "a member begins while another is away"
-        assert not any(one.phase(now_s) == "watching" for one in fellows), "two members at once"
-        healthy = [one for one in self.begun if one.kind in {"good", "slow"}]
+        assert not any(member.is_gone() for member in members), "a member begins while another is away"
+        assert not any(member.phase(now_s) == "watching" for member in members), "two members at once"
+        healthy = [other for other in self.begun if other.kind in {"good", "slow"}]
         if len(healthy) in STAGES:
-            kept_s = max(one.began_s + one.takes_s for one in healthy)
-            assert now_s >= kept_s + PAUSE_S, "a stage begins before the one before it has proved itself"
+            succeeded_s = max(other.began_s + other.takes_s for other in healthy)
+            assert now_s >= succeeded_s + PAUSE_S, "a stage begins before the one before it has proved itself"
 
 
 @seeds(1, of=30)
-def test_a_broken_update_reaches_a_handful_of_a_thousand(seed):
+def test_broken_update_reaches_only_a_few_gateways(seed):
     simulation = Simulation(seed, failures_max=2, is_broken=True)
     view = simulation.run(2 * 3600)
     assert (view.state, view.stage, view.kept) == ("stopped", 1, 0)
@@ -133,26 +135,29 @@ def test_a_broken_update_reaches_a_handful_of_a_thousand(seed):
 
 
 @seeds(1, of=30)
-def test_it_stops_once_more_fail_than_allowed(seed):
+def test_rollout_stops_when_failures_exceed_the_limit(seed):
     simulation = Simulation(seed, failures_max=2)
     view = simulation.run(6 * 3600)
     assert view.state == "stopped"
-    kinds = {one.name: one.kind for one in simulation.gateways}
+    kinds = {gateway.name: gateway.kind for gateway in simulation.gateways}
     assert {kinds[failure.gateway] for failure in view.failures} <= {"failing", "vanishing"}
     assert view.reason.split()[0] in {
-        one.name for one in simulation.begun if one.kind in {"failing", "vanishing"}
+        gateway.name for gateway in simulation.begun if gateway.kind in {"failing", "vanishing"}
     }
 
 
 @seeds(1, of=30)
-def test_where_enough_may_fail_all_others_get_it(seed):
+def test_all_other_gateways_update_if_the_failure_limit_is_high_enough(seed):
     simulation = Simulation(seed, failures_max=50)
     view = simulation.run(20 * 3600)
-    begun = Counter(one.kind for one in simulation.begun)
-    assert (view.kept, view.failed) == (begun["good"] + begun["slow"], begun["failing"] + begun["vanishing"])
+    started = Counter(gateway.kind for gateway in simulation.begun)
+    assert (view.kept, view.failed) == (
+        started["good"] + started["slow"],
+        started["failing"] + started["vanishing"],
+    )
     assert (view.state, view.under_way) == ("running", 0)
-    left = [one for one in simulation.gateways if one.began_s is None and one.kind != "off"]
-    assert all(any(other.is_gone() for other in simulation.clusters[one.cluster]) for one in left)
+    left = [gateway for gateway in simulation.gateways if gateway.began_s is None and gateway.kind != "off"]
+    assert all(any(other.is_gone() for other in simulation.clusters[gateway.cluster]) for gateway in left)
     assert view.kept > 850
 
 
@@ -164,7 +169,7 @@ def test_where_enough_may_fail_all_others_get_it(seed):
         (FleetState, "obstacle", lambda *_: "", "two members at once|while another is away"),
     ],
 )
-def test_each_law_notices_a_server_that_breaks_it(monkeypatch, owner, name, mutant, law):
+def test_each_invariant_detects_a_server_that_violates_it(monkeypatch, owner, name, mutant, law):
     monkeypatch.setattr(owner, name, mutant)
     simulation = Simulation(0, failures_max=1 if "failures" in law else 50, gateways=200)
     monkeypatch.setitem(globals(), "STAGES", (5, 20))

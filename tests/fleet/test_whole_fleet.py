@@ -1,4 +1,6 @@
-"""docs/fleet.md with real processes: a repository, a fleet server, two gateways, and the console's pages."""
+"""End-to-end test of docs/fleet.md with real processes: a repository, a fleet server, two gateways and the
+console.
+"""
 
 from __future__ import annotations
 
@@ -30,25 +32,25 @@ FLEET = (sys.executable, "-m", "gateway.cli.main", "fleet")
 
 
 class Rig:
-    """Does what systemd does for an installed gateway."""
+    """Starts the fleet processes, as systemd does for an installed gateway."""
 
     def __init__(self, folder, ending):
         self.folder, self.ending = folder, ending
         self.options = {"cwd": folder, "env": {**os.environ, "PYTHONPATH": str(ROOT), "HOME": str(folder)}}
 
-    def run(self, *words, at=None):
+    def run(self, *args, at=None):
         state = () if at is None else (f"--state={at.state}",)
         done = subprocess.run(
-            [*FLEET, *words, *state], capture_output=True, text=True, check=False, **self.options
+            [*FLEET, *args, *state], capture_output=True, text=True, check=False, **self.options
         )
-        assert not done.returncode or words[0] == "status", done.stderr
+        assert not done.returncode or args[0] == "status", done.stderr
         return done.stdout
 
-    def start(self, *words, at):
-        log = at.folder / f"{words[0]}.log"
+    def start(self, *args, at):
+        log = at.folder / f"{args[0]}.log"
         with log.open("ab") as file:
             process = subprocess.Popen(
-                [*FLEET, *words, f"--state={at.state}"], stdout=file, stderr=file, **self.options
+                [*FLEET, *args, f"--state={at.state}"], stdout=file, stderr=file, **self.options
             )
         self.ending.callback(lambda: (process.kill(), process.wait()))
         return process, log
@@ -75,7 +77,9 @@ class Rig:
         context = browser.new_context(base_url=console.url)
         self.ending.callback(context.close)
         cookies = console.client("anna").cookies
-        context.add_cookies([{"name": one.name, "value": one.value, "url": console.url} for one in cookies])
+        context.add_cookies(
+            [{"name": cookie.name, "value": cookie.value, "url": console.url} for cookie in cookies]
+        )
         context.set_default_timeout(1000 * patience(30))
         return context.new_page()
 
@@ -87,28 +91,31 @@ class Rig:
         self.run("publish", "repo", "maps", "meters", version, "--to=plants", "--stages=1,all", "--watch=2s")
 
 
-def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway, plant, chromium):  # noqa: F811
+def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make_gateway, plant, chromium):  # noqa: F811
     (tmp_path / "broker").mkdir()
     with mosquitto(tmp_path / "broker") as broker, ExitStack() as ending:
         rig, port = Rig(tmp_path, ending), free_port()
         rig.run("init", "repo")
         server = {"listen": f"127.0.0.1:{port}", "repository": str(tmp_path / "repo")}
-        keeper = make_gateway(
+        server_gateway = make_gateway(
             {"version": 1, "gateway": {"name": "keeper"}, "fleet": {"server": server}}, name="keeper"
         )
-        keeper.start()
-        _, log = rig.start("serve", at=keeper)
-        until(lambda: "listens" in log.read_text(), "the fleet server")
-        page = rig.console(keeper, chromium)
+        server_gateway.start()
+        _, log = rig.start("serve", at=server_gateway)
+        until(lambda: "fleet server listening" in log.read_text(), "the fleet server")
+        page = rig.console(server_gateway, chromium)
         page.goto("system")
         page.click("a:text('Fleet')")
 
         def rollout(number, state):
-            def look():
-                found = json.loads(rig.run("status", "--json", at=keeper))["rollouts"]
-                return next((one for one in found if (one["number"], one["state"]) == (number, state)), None)
+            def find_rollout():
+                rollouts = json.loads(rig.run("status", "--json", at=server_gateway))["rollouts"]
+                return next(
+                    (entry for entry in rollouts if (entry["number"], entry["state"]) == (number, state)),
+                    None,
+                )
 
-            return until(look, f"roll-out {number} is {state}", within_s=120)
+            return until(find_rollout, f"roll-out {number} is {state}", within_s=120)
 
         gateways, configs = [], []
         for name in ("pump-1", "pump-2"):
@@ -116,22 +123,23 @@ def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway,
             configs[-1]["gateway"] = {"name": name}
             gateways.append(gateway := make_gateway(configs[-1], name=name))
             gateway.start()
-            pairing, said = rig.start("pair", f"https://127.0.0.1:{port}", at=gateway)
-            code = until(lambda: re.search(r"\b(\w{4}-)+\w{4}\b", said.read_text()), "a code")[0]  # noqa: B023
+            pairing, pairing_log = rig.start("pair", f"https://127.0.0.1:{port}", at=gateway)
+            code = until(lambda: re.search(r"\b(\w{4}-)+\w{4}\b", pairing_log.read_text()), "a code")[0]  # noqa: B023
             if name == "pump-1":
-                rig.run("admit", code, "--group=plants", at=keeper)
+                rig.run("admit", code, "--group=plants", at=server_gateway)
             else:
                 page.click("text=Admit gateway")
                 page.fill("[name=code]", code.lower().replace("-", " "))
                 page.fill("[name=group]", "plants")
                 page.click("dialog[open] button.main")
-            assert pairing.wait(patience(30)) == 0, said.read_text()
+            assert pairing.wait(patience(30)) == 0, pairing_log.read_text()
             rig.start("agent", at=gateway)
             rig.install_on_request(gateway)
 
         def values():
             return [
-                (one["value"], one["quality"]) for one in (each.points()["press/power"] for each in gateways)
+                (point["value"], point["quality"])
+                for point in (node.points()["press/power"] for node in gateways)
             ]
 
         plant.setpoints[1, 100], plant.setpoints[1, 101] = 13, 14
@@ -159,7 +167,7 @@ def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway,
         assert "good" in failure["reason"]
         until(lambda: values() == [(13, "good")] * 2, "the first gateway is back")
         own_page = rig.console(
-            next(one for one in gateways if one.folder.name == failure["gateway"]), chromium
+            next(node for node in gateways if node.folder.name == failure["gateway"]), chromium
         )
         own_page.goto("system")
         own_page.click("a:text('Updates')")

@@ -1,4 +1,4 @@
-"""Only root's command lets the installer skip a window."""
+"""Only a command run by root lets the installer skip a maintenance window."""
 
 from __future__ import annotations
 

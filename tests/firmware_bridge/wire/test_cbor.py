@@ -1,4 +1,4 @@
-"""Vectors of RFC 8949, appendix A."""
+"""CBOR encoding and decoding, with the test vectors of RFC 8949, appendix A."""
 
 import math
 
@@ -26,24 +26,24 @@ READ = [
 
 
 @pytest.mark.parametrize(("octets", "value"), BOTH_WAYS)
-def test_both_ways(octets, value):
+def test_vectors_encode_and_decode(octets, value):
     assert decode(bytes.fromhex(octets)) == value
     assert encode(value).hex() == octets
 
 
 @pytest.mark.parametrize(("octets", "value"), READ)
-def test_what_boards_may_send(octets, value):
+def test_other_encodings_from_boards_are_decoded(octets, value):
     assert decode(bytes.fromhex(octets)) == value
 
 
-def test_half_precision_has_no_number_too():
+def test_half_precision_nan_is_decoded():
     assert math.isnan(decode(bytes.fromhex("f97e00")))
 
 
-def test_tasks_without_a_name_are_all_there():
-    """Zephyr sends them as a map in which the same key stands several times."""
-    found = decode(bytes.fromhex("a3600160026161f5"))
-    assert pairs_of(found) == [("", 1), ("", 2), ("a", True)]
+def test_unnamed_tasks_are_all_kept():
+    """Zephyr sends unnamed tasks as a map with duplicate keys."""
+    tasks = decode(bytes.fromhex("a3600160026161f5"))
+    assert pairs_of(tasks) == [("", 1), ("", 2), ("a", True)]
 
 
 @pytest.mark.parametrize("tasks", ["a260016002", "b80260016002", "bf60016002ff", "d863a260016002"])
@@ -91,13 +91,13 @@ def test_encoding_uses_no_half_precision_and_no_bignums():
         "a3600160026161",
     ],
 )
-def test_what_is_none_is_refused(octets):
+def test_invalid_cbor_is_rejected(octets):
     with pytest.raises(CborError):
         decode(bytes.fromhex(octets))
 
 
 @reaches("firmware_bridge.wire.cbor.DEPTH_MAX")
-def test_levels_have_a_limit():
+def test_nesting_depth_is_limited():
     assert decode(b"\x81" * (DEPTH_MAX - 1) + b"\x00")
     for level in (b"\x81", b"\x9f", b"\xc1"):
         with pytest.raises(CborError, match="levels"):
@@ -117,12 +117,12 @@ VALUES = st.recursive(
 
 
 @given(VALUES)
-def test_what_was_written_is_read(value):
+def test_encode_decode_round_trip(value):
     assert decode(encode(value)) == value
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_value_or_refused(octets):
+def test_arbitrary_bytes_decode_or_raise_cbor_error(octets):
     try:
         decode(octets)
     except CborError:

@@ -1,4 +1,4 @@
-"""Messages as lines among what a board's console prints."""
+"""SMP messages framed as text lines and mixed with a board's console output."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,31 +10,35 @@ ECHO = bytes.fromhex("0a00000600000100a1616462686f")  # version 2, write, "d": "
 
 
 def test_a_short_message_is_one_line():
-    """Length 16 with the checksum, then the message and its CRC (polynomial 1021, from 0)."""
+    """The line holds the length (16, including the CRC), the message and its CRC (polynomial 0x1021, initial
+    value 0).
+    """
     (line,) = write_lines(ECHO)
     assert line.startswith(b"\x06\x09ABAK")
     assert LineReader().receive(line) == [ECHO]
 
 
-def test_a_long_message_is_several_lines_that_boards_take():
+def test_long_message_is_split_into_lines_within_the_size_limit():
     message = bytes(range(256)) * 3
     lines = write_lines(message)
     assert [line[:2].hex() for line in lines] == ["0609", *["0414"] * (len(lines) - 1)]
     assert max(map(len, lines)) <= LINE_BYTES
     reader = LineReader()
-    assert [found for line in lines for found in reader.receive(line)] == [message]
+    assert [parsed for line in lines for parsed in reader.receive(line)] == [message]
 
 
 @given(st.binary(max_size=600), st.binary(max_size=300), st.integers(1, 50))
-def test_each_message_is_found_in_pieces_and_among_noise(message, noise, size):
+def test_messages_are_parsed_from_chunks_mixed_with_noise(message, noise, size):
     console = noise.replace(b"\x06\x09", b"").replace(b"\x04\x14", b"") + b"\n"
     stream = console + b"".join(write_lines(message)) + console + b"".join(write_lines(message))
     reader = LineReader()
-    found = [one for at in range(0, len(stream), size) for one in reader.receive(stream[at : at + size])]
-    assert found == [message, message]
+    messages = [
+        parsed for at in range(0, len(stream), size) for parsed in reader.receive(stream[at : at + size])
+    ]
+    assert messages == [message, message]
 
 
-def test_text_of_the_console_inside_a_message_spoils_it_alone():
+def test_console_output_inside_a_line_corrupts_only_that_message():
     first, second = write_lines(bytes(150))
     reader = LineReader()
     assert reader.receive(first + b"[00:01] <inf> motor: on\n" + second) == [bytes(150)]
@@ -43,7 +47,7 @@ def test_text_of_the_console_inside_a_message_spoils_it_alone():
     assert reader.receive(b"uart:~$ " + write_lines(ECHO)[0]) == [ECHO]
 
 
-def test_after_half_a_message_the_next_one_is_read():
+def test_message_after_an_incomplete_one_is_parsed():
     first, second = write_lines(bytes(150))
     reader = LineReader()
     assert reader.receive(first) == []
@@ -52,7 +56,7 @@ def test_after_half_a_message_the_next_one_is_read():
     assert reader.receive(second) == []
 
 
-def test_a_wrong_checksum_and_a_lying_length_are_no_messages():
+def test_wrong_checksum_or_length_is_discarded():
     reader = LineReader()
     assert reader.receive(write_lines(ECHO)[0].replace(b"ABAK", b"ABAL")) == []
     assert reader.receive(b"\x06\x09//8A\n") == []
@@ -61,7 +65,7 @@ def test_a_wrong_checksum_and_a_lying_length_are_no_messages():
 
 
 @reaches("firmware_bridge.wire.serial_lines.LINE_BYTES_MAX")
-def test_a_line_that_never_ends_is_not_kept():
+def test_unterminated_line_does_not_grow_the_buffer():
     reader = LineReader()
     for _ in range(100):
         reader.receive(bytes(1000))

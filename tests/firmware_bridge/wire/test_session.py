@@ -1,4 +1,4 @@
-"""One question at a time, matched by number, repeated only where that does no harm."""
+"""The SMP session: one request at a time, matched by sequence number and retried only if that is safe."""
 
 import pytest
 from hypothesis import given
@@ -23,8 +23,11 @@ def answer(sent, body, **changed):
     return write_message(fields, version=1)
 
 
-def test_the_bytes_of_an_echo():
-    """Zephyr, "SMP protocol": version 1 and write in the first byte, lengths and groups big endian."""
+def test_echo_request_encoding():
+    """Per Zephyr's "SMP protocol", the first byte holds version 1 and the write operation.
+
+    Lengths and groups are big-endian.
+    """
     session = SmpSession(first_number=6)
     session.ask(question(is_write=True))
     (sent,) = session.to_send(0)
@@ -33,7 +36,7 @@ def test_the_bytes_of_an_echo():
     assert done.answer == {"r": "ho"}
 
 
-def test_one_question_at_a_time():
+def test_one_request_at_a_time():
     session = SmpSession()
     first, second = question(), question()
     session.ask(first)
@@ -44,12 +47,12 @@ def test_one_question_at_a_time():
     assert len(session.to_send(1)) == 1
 
 
-def test_a_late_answer_is_not_taken_for_the_next_one():
+def test_late_response_is_not_matched_to_the_next_request():
     session = SmpSession()
     session.ask(first := question(may_repeat=False, timeout_ns=S))
     (late,) = session.to_send(0)
     assert session.on_deadline(S) == [first]
-    assert first.reason == "no answer within 1 s"
+    assert first.reason == "no response within 1 s"
     session.ask(second := question())
     (sent,) = session.to_send(S)
     assert session.receive(answer(late, {"r": "late"}), S) == []
@@ -58,25 +61,25 @@ def test_a_late_answer_is_not_taken_for_the_next_one():
     assert session.late == 1
 
 
-def test_a_question_is_repeated_byte_for_byte_and_a_change_never():
+def test_read_is_retried_unchanged_and_write_is_never_retried():
     session = SmpSession()
-    session.ask(asked := question(timeout_ns=S, attempts=3))
+    session.ask(request := question(timeout_ns=S, attempts=3))
     sent = session.to_send(0)
     assert session.on_deadline(S) == []
     assert session.to_send(S) == sent
     assert session.on_deadline(2 * S) == []
     assert session.to_send(2 * S) == sent
-    assert session.on_deadline(3 * S) == [asked]
-    assert asked.reason == "no answer within 1 s, asked 3 times"
+    assert session.on_deadline(3 * S) == [request]
+    assert request.reason == "no response within 1 s, sent 3 times"
     session.ask(change := question(is_write=True, may_repeat=False, timeout_ns=S))
     session.to_send(3 * S)
     assert session.on_deadline(4 * S) == [change]
     assert change.times_sent
 
 
-def test_an_answer_that_the_console_spoils_is_counted_and_asked_for_again():
+def test_response_corrupted_by_console_output_is_counted_and_retried():
     session = SmpSession(line_byte_ns=1)
-    session.ask(asked := question(timeout_ns=S))
+    session.ask(request := question(timeout_ns=S))
     (line,) = session.to_send(0)
     (message,) = LineReader().receive(line)
     (reply,) = write_lines(answer(message, {"r": "ho"}))
@@ -85,55 +88,55 @@ def test_an_answer_that_the_console_spoils_is_counted_and_asked_for_again():
     again_ns = session.deadline_ns()
     assert session.on_deadline(again_ns) == []
     assert session.to_send(again_ns) == [line]
-    assert session.receive(reply, again_ns) == [asked]
+    assert session.receive(reply, again_ns) == [request]
 
 
-def test_refusals_of_both_versions_in_words():
+def test_errors_of_both_protocol_versions_are_described():
     session = SmpSession()
-    for body, words in (
-        ({"rc": 8}, "the firmware does not have this command (error 8)"),
+    for body, description in (
+        ({"rc": 8}, "the firmware does not support this command (error 8)"),
         ({"err": {"group": 1, "rc": 27}}, "a newer version is running (error 27 of group 1)"),
         ({"err": {"group": 77, "rc": 3}}, "error 3 of group 77"),
         ({"rc": 300}, "error 300"),
     ):
-        session.ask(asked := question())
+        session.ask(request := question())
         (sent,) = session.to_send(0)
-        assert session.receive(answer(sent, body), 0) == [asked]
-        assert asked.refusal() == words
-        assert asked.answer is None
+        assert session.receive(answer(sent, body), 0) == [request]
+        assert request.refusal() == description
+        assert request.answer is None
 
 
-def test_no_error_is_none():
+def test_return_code_zero_is_not_an_error():
     session = SmpSession()
-    session.ask(asked := question())
+    session.ask(request := question())
     (sent,) = session.to_send(0)
     session.receive(answer(sent, {"rc": 0, "off": 3}), 0)
-    assert asked.answer == {"rc": 0, "off": 3}
+    assert request.answer == {"rc": 0, "off": 3}
 
 
-def test_a_board_that_knows_only_the_original_protocol_is_asked_in_that():
+def test_session_falls_back_to_the_original_protocol_version():
     session = SmpSession()
-    session.ask(asked := question())
+    session.ask(request := question())
     (sent,) = session.to_send(0)
     assert sent[0] >> 3 == 1
     assert session.receive(answer(sent, {"rc": 13}), 0) == []
     (sent,) = session.to_send(0)
     assert sent[0] >> 3 == 0
-    assert session.receive(answer(sent, {"r": "ho"}), 0) == [asked]
+    assert session.receive(answer(sent, {"r": "ho"}), 0) == [request]
 
 
-def test_a_busy_board_is_asked_again():
+def test_request_to_a_busy_board_is_retried():
     session = SmpSession()
-    session.ask(asked := question(is_write=True, may_repeat=False))
+    session.ask(request := question(is_write=True, may_repeat=False))
     (sent,) = session.to_send(0)
     assert session.receive(answer(sent, {"rc": 10}), 0) == []
     assert session.deadline_ns() == BUSY_WAIT_NS
     assert session.on_deadline(BUSY_WAIT_NS) == []
     assert session.to_send(BUSY_WAIT_NS) == [sent]
-    assert session.receive(answer(sent, {}), BUSY_WAIT_NS) == [asked]
+    assert session.receive(answer(sent, {}), BUSY_WAIT_NS) == [request]
 
 
-def test_a_lost_connection_ends_all():
+def test_lost_connection_fails_all_requests():
     session = SmpSession()
     session.ask(first := question())
     session.ask(second := question())
@@ -144,7 +147,7 @@ def test_a_lost_connection_ends_all():
     assert session.held == 0
 
 
-def test_what_nobody_waits_for_is_not_sent():
+def test_cancelled_request_is_not_sent():
     session = SmpSession()
     session.ask(first := question())
     session.ask(second := question())
@@ -154,7 +157,7 @@ def test_what_nobody_waits_for_is_not_sent():
     assert session.to_send(0) == []
 
 
-def test_lines_go_out_as_fast_as_the_wire_carries_them():
+def test_lines_are_sent_at_the_serial_line_rate():
     session = SmpSession(line_byte_ns=86_806)
     session.ask(Request(group=0, command=0, body={"d": "x" * 200}, timeout_ns=S))
     lines, now_ns = session.to_send(0), 0
@@ -169,30 +172,30 @@ def test_lines_go_out_as_fast_as_the_wire_carries_them():
 
 
 @given(st.binary(max_size=300), st.booleans())
-def test_any_bytes_do_no_harm(octets, is_serial):
+def test_arbitrary_bytes_do_not_break_the_session(octets, is_serial):
     session = SmpSession(line_byte_ns=1 if is_serial else None)
-    session.ask(asked := question())
+    session.ask(request := question())
     (sent,) = session.to_send(0)
     received = b"".join(write_lines(octets)) if is_serial else octets
-    assert session.receive(received, 0) in ([], [asked])
+    assert session.receive(received, 0) in ([], [request])
     if is_serial:
         (sent,) = LineReader().receive(sent)
     reply = answer(sent, {"r": "ho"})
-    if asked.answer is None and asked.error is None:
-        assert session.receive(b"".join(write_lines(reply)) if is_serial else reply, 0) == [asked]
+    if request.answer is None and request.error is None:
+        assert session.receive(b"".join(write_lines(reply)) if is_serial else reply, 0) == [request]
 
 
 @pytest.mark.parametrize(
     ("octets", "fault"),
     [
-        ("0100", "a message of 2 bytes, expected 8 and more"),
-        ("e100000000000000", "a message that begins with E1, expected one of SMP"),
-        ("0900000500000000a0", "1 bytes behind the header, expected 5 as it says"),
-        ("0900000100000000" + "ff", "an answer that cannot be read: "),
-        ("0900000100000000" + "01", "an answer that is no map"),
+        ("0100", "a message of 2 bytes, expected at least 8"),
+        ("e100000000000000", "a message that starts with E1, expected an SMP header"),
+        ("0900000500000000a0", "1 bytes after the header, expected 5 as declared"),
+        ("0900000100000000" + "ff", "a response that cannot be decoded: "),
+        ("0900000100000000" + "01", "a response that is not a map"),
     ],
 )
-def test_messages_that_are_none(octets, fault):
+def test_malformed_messages_are_rejected(octets, fault):
     with pytest.raises(RemoteProtocolError, match=fault):
         read_message(bytes.fromhex(octets))
 

@@ -22,13 +22,13 @@ COMPLETE = InboxContents(is_complete=True, fetched_bytes=9, total_bytes=9)
 
 
 class Case:
-    """One gateway that has fetched all that it is offered."""
+    """A gateway that has downloaded all updates offered to it."""
 
     def __init__(self, *rollouts: Rollout, needs: str = "", **situation: Any) -> None:
-        self.notes = {one.number: RolloutNotes(stock=COMPLETE) for one in rollouts}
+        self.notes = {rollout.number: RolloutNotes(stock=COMPLETE) for rollout in rollouts}
         manifest = Manifest(kind="maps", name="any", version="1", needs=Needs(release_min=needs))
         usual = {"now_ms": MONDAY_MS, "is_paired": True, "installer": InstallerStatus(), "release": "1.0"}
-        offers = tuple(Offer(one, manifest) for one in rollouts)
+        offers = tuple(Offer(rollout, manifest) for rollout in rollouts)
         self.situation = Situation(zone=UTC, notes=self.notes, **{"offers": offers, **usual, **situation})
 
     def change(self, **fields: Any) -> None:
@@ -40,7 +40,7 @@ class Case:
 
     @property
     def said(self) -> list[str]:
-        return [f"{one.phase}: {one.reason}".strip(": ") for one in updates_of(self.situation)]
+        return [f"{update.phase}: {update.reason}".strip(": ") for update in updates_of(self.situation)]
 
     def request(self, orders: Orders | None = None, *, is_unreached: bool = False) -> InstallRequest | None:
         if orders is not None:

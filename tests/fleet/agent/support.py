@@ -38,22 +38,28 @@ from tests.patience import patience
 from tests.system.waiting import until
 
 Fault = Callable[[BaseHTTPRequestHandler, bytes], bool]
-"""(request, the file) → whether it has answered."""
+"""A fault injector.
+
+It takes the request and the file's content, and returns whether it has sent the response.
+"""
 
 
 def noise(size_bytes: int, seed: int = 1) -> bytes:
-    """Bytes that no compression shrinks."""
+    """Return incompressible random bytes."""
     return random.Random(seed).randbytes(size_bytes)
 
 
 class WebServer(ThreadingHTTPServer):
-    """Serves a folder on the loopback, with ranges. `fault` sees each request first."""
+    """Serves a folder on the loopback interface, with range requests.
+
+    `fault` is called first for each request.
+    """
 
     def __init__(self, folder: Path, certificate: tuple[Path, Path] | None = None) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.folder = folder
         self.fault: Fault = lambda _request, _data: False
-        self.requests: list[tuple[str, int]] = []  # path and first byte
+        self.requests: list[tuple[str, int]] = []  # path and start offset
         self.url = f"http{'s' * bool(certificate)}://127.0.0.1:{self.server_port}"
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -69,12 +75,13 @@ class WebServer(ThreadingHTTPServer):
         self.server_close()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        if not isinstance(sys.exception(), OSError):  # else the client has hung up, as it may
+        # an OSError means that the client disconnected, which is allowed
+        if not isinstance(sys.exception(), OSError):
             super().handle_error(request, client_address)
 
     @property
     def pieces(self) -> list[tuple[str, int]]:
-        return [one for one in self.requests if one[0].startswith("/pieces/")]
+        return [request for request in self.requests if request[0].startswith("/pieces/")]
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -85,14 +92,14 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         path = self.server.folder / self.path.lstrip("/")
         data = path.read_bytes() if path.is_file() else b""
-        found = re.fullmatch(r"bytes=(\d+)-", self.headers.get("Range", ""))
-        first = int(found[1]) if found else 0
+        range_match = re.fullmatch(r"bytes=(\d+)-", self.headers.get("Range", ""))
+        first = int(range_match[1]) if range_match else 0
         self.server.requests.append((self.path, first))
         if self.server.fault(self, data):
             return
         if not path.is_file():
             answer(self, 404)
-        elif found:
+        elif range_match:
             answer(self, 206, data[first:], f"Content-Range: bytes {first}-{len(data) - 1}/{len(data)}")
         else:
             answer(self, 200, data)
@@ -112,7 +119,7 @@ def answer(request: BaseHTTPRequestHandler, status: int, body: bytes = b"", *fie
 
 
 def cut_after(size_bytes: int) -> Fault:
-    """Each connection ends after so much of a file, as a bad radio line does."""
+    """Return a fault that closes each connection after `size_bytes` of a file, like a poor radio link."""
 
     def fault(request: BaseHTTPRequestHandler, data: bytes) -> bool:
         first = int(request.headers.get("Range", "bytes=0-")[6:-1])
@@ -127,7 +134,7 @@ def cut_after(size_bytes: int) -> Fault:
 
 
 class JoinedGateway:
-    """The files of a gateway that has joined, and its agent as a process."""
+    """The state files of a gateway that has joined a fleet, and its agent process."""
 
     def __init__(
         self,
@@ -137,7 +144,10 @@ class JoinedGateway:
         authority: bytes = b"",
         **settings: Any,
     ) -> None:
-        """`repository`: None where it has joined already. `settings`: fields of `FleetSettings`."""
+        """Pass None for `repository` if the gateway has already joined.
+
+        `settings` are `FleetSettings` fields.
+        """
         self.locations = Locations.of(state)
         if repository is not None:
             state.mkdir(parents=True, exist_ok=True)
@@ -164,7 +174,7 @@ class JoinedGateway:
             yield upstream
 
     def fetch(self, manifest: Manifest, swarm: Swarm | None = None, bytes_max: int | None = None) -> JobState:
-        """What the agent's process does for it, in this one."""
+        """Download `manifest` in the test process, as the agent would."""
         state, task = JobState(), Fetch(manifest=manifest, missing_bytes_max=bytes_max)
         with self.upstream() as upstream:
             Fetcher(self.gateway, task, upstream, swarm or Swarm("", ()), state, lambda: None).fetch()
@@ -172,10 +182,10 @@ class JoinedGateway:
 
     @contextlib.contextmanager
     def running(self, *program: str) -> Iterator[JoinedGateway]:
-        """It must end in order, and without a trace in its log."""
-        words = [*(program or ("-m", "gateway.fleet.agent")), "--state", str(self.locations.state)]
+        """Run the agent process, and check that it exits cleanly with no traceback in its log."""
+        args = [*(program or ("-m", "gateway.fleet.agent")), "--state", str(self.locations.state)]
         with self.log_path.open("ab") as log:
-            process = self.process = subprocess.Popen([sys.executable, *words], stdout=log, stderr=log)
+            process = self.process = subprocess.Popen([sys.executable, *args], stdout=log, stderr=log)
         try:
             until(self.answers, lambda: f"the agent answers\n{self.log}")
             yield self
@@ -194,28 +204,32 @@ class JoinedGateway:
         return self.log_path.read_text()
 
     def ask(self, action: str = "status", **arguments: str) -> AgentView:
-        question = Question(action=action, by="anna", arguments=arguments)
-        return asyncio.run(ask(self.locations.agent_socket, question, AgentView, within_s=patience(30)))
+        request = Question(action=action, by="anna", arguments=arguments)
+        return asyncio.run(ask(self.locations.agent_socket, request, AgentView, within_s=patience(30)))
 
     def update(self, rollout: Rollout) -> Update | None:
         report = self.ask().report
         return (
-            next((one for one in report.updates if one.rollout == rollout.number), None) if report else None
+            next((update for update in report.updates if update.rollout == rollout.number), None)
+            if report
+            else None
         )
 
     def await_update(self, rollout: Rollout, phase: Phase, reason: str = "") -> Update:
-        def found() -> Update | None:
+        def matching_update() -> Update | None:
             update = self.update(rollout)
             return update if update and update.phase == phase and reason in update.reason else None
 
         update = until(
-            found, lambda: f"{phase} {reason}: found {self.update(rollout)}\n{self.log}", within_s=30
+            matching_update,
+            lambda: f"{phase} {reason}: found {self.update(rollout)}\n{self.log}",
+            within_s=30,
         )
         assert update is not None
         return update
 
     def take_request(self) -> InstallRequest:
-        """As the installer does."""
+        """Wait for an install request and consume it, as the installer does."""
         path = self.locations.request
         request = until(
             lambda: read_record(path, InstallRequest), lambda: f"a request\n{self.log}", within_s=30
@@ -225,12 +239,12 @@ class JoinedGateway:
         return request
 
     def installer_says(self, rollout: Rollout, phase: Phase, reason: str = "", attempt: int = 1) -> None:
-        """Stands for the installer, which needs a running gateway."""
-        kept = Installed(
+        """Write the installer's status file. The real installer needs a running gateway."""
+        installed = Installed(
             kind=rollout.kind, name=rollout.name, version=rollout.version, rollout=rollout.number
         )
         update = Update(rollout=rollout.number, phase=phase, reason=reason, attempt=attempt)
-        status = InstallerStatus(installed=(kept,) if phase == "kept" else (), updates=(update,))
+        status = InstallerStatus(installed=(installed,) if phase == "kept" else (), updates=(update,))
         write_record(self.locations.installer_status, status)
 
     def inbox_pieces(self) -> set[str]:
@@ -243,7 +257,7 @@ class JoinedGateway:
 
 
 def paired(server: RunningServer, name: str, url: str = "", **settings: Any) -> JoinedGateway:
-    """With a real fleet server. `url`: where not its own."""
+    """Return a gateway paired with a real fleet server. `url` overrides the server's own URL."""
     pairing = server.begin_pairing(name, url=url)
     server.admit(pairing.code)
     pairing.result()

@@ -1,4 +1,4 @@
-"""What a gateway says of a roll-out, and when it asks its installer."""
+"""The state that a gateway reports for a roll-out, and when it sends a request to its installer."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ def install(number: int = 1, **fields: Any) -> InstallRequest:
     return InstallRequest(action="install", rollout=number, **fields)
 
 
-def test_only_the_gateway_whose_turn_it_is_begins() -> None:
+def test_only_the_gateway_with_a_permit_starts() -> None:
     fleet, first, second = CoordinatedFleet(["a", "b"], STAGED), Case(STAGED), Case(STAGED)
     assert first.request() is first.request(is_unreached=True) is None
     assert (first.check_in(fleet, "a"), second.check_in(fleet, "b")) == (install(), None)
 
 
-def test_the_server_says_how_long_a_later_stage_is_away() -> None:
+def test_server_reports_the_time_until_a_later_stage() -> None:
     fleet = CoordinatedFleet(["a", "b"], rollout(stages=("1", "all"), pause_s=86_400))
     assert fleet.says("b", "fetching").turn_in_s == {}
     assert fleet.may_start("a")
@@ -38,16 +38,16 @@ def test_the_server_says_how_long_a_later_stage_is_away() -> None:
     assert fleet.says("b", "waiting").turn_in_s == {1: 86_000}
 
 
-def test_without_stages_it_begins_though_the_server_is_away_unless_that_has_held_it_back() -> None:
+def test_unstaged_rollout_starts_offline_unless_the_server_withheld_it() -> None:
     case = Case(rollout())
-    assert case.request() is None  # the server is asked first
+    assert case.request() is None  # the agent contacts the server first
     assert case.request(is_unreached=True) == install()
     assert case.request(Orders()) is None
     assert case.request(is_unreached=True) is None
     assert Case(rollout(), cluster=ClusterSeat()).request(is_unreached=True) is None
 
 
-def test_a_stick_or_a_plain_web_server_needs_no_permit_but_keeps_the_window() -> None:
+def test_stick_or_web_server_needs_no_permit_but_respects_the_window() -> None:
     assert Case(STAGED, is_paired=False).request() == install()
     case = Case(rollout(stages=("1",), windows=SUNDAYS))
     case.notes[1].is_imported = True
@@ -56,7 +56,7 @@ def test_a_stick_or_a_plain_web_server_needs_no_permit_but_keeps_the_window() ->
     assert case.request() == install()
 
 
-def test_a_person_skips_turn_and_window_but_not_the_first_moment() -> None:
+def test_operator_overrides_stage_and_window_but_not_the_start_time() -> None:
     case = Case(rollout(stages=("1",), windows=SUNDAYS, not_before_ms=MONDAY_MS + 60_000))
     case.notes[1].demanded_by = "anna"
     assert case.request() is None
@@ -65,7 +65,7 @@ def test_a_person_skips_turn_and_window_but_not_the_first_moment() -> None:
 
 
 @pytest.mark.parametrize("phase", ["failed", "refused"])
-def test_a_failure_is_tried_again_only_for_a_higher_attempt(phase: str) -> None:
+def test_failed_update_is_retried_only_with_a_higher_attempt_number(phase: str) -> None:
     fleet, case = CoordinatedFleet(["a", "b"], STAGED), Case(STAGED)
     assert case.check_in(fleet, "a") == install()
     case.installer_says(phase)
@@ -76,7 +76,7 @@ def test_a_failure_is_tried_again_only_for_a_higher_attempt(phase: str) -> None:
     assert case.check_in(fleet, "a") == install(attempt=2)
 
 
-def test_retrying_is_ready_again_after_pauses_that_grow() -> None:
+def test_retrying_update_becomes_ready_after_an_increasing_backoff() -> None:
     case = Case(rollout(), is_paired=False)
     for requests, pause_s in ((1, 600), (2, 1200), (30, 86_400)):
         case.notes[1].requests = requests
@@ -87,7 +87,7 @@ def test_retrying_is_ready_again_after_pauses_that_grow() -> None:
         assert case.request() == install()
 
 
-def test_one_at_a_time_in_the_order_of_kinds() -> None:
+def test_updates_install_one_at_a_time_ordered_by_kind() -> None:
     case = Case(rollout(1, kind="firmware"), rollout(2, kind="release"), is_paired=False)
     assert case.request() == install(2)
     case.installer_says("watching", 2)
@@ -98,16 +98,18 @@ def test_one_at_a_time_in_the_order_of_kinds() -> None:
     assert (case.said, case.request()) == (["kept", "ready"], install(1))
 
 
-def test_an_update_waits_only_for_what_it_builds_on() -> None:
+def test_update_waits_only_for_its_dependencies() -> None:
     release, maps = rollout(1, kind="release", name="gw", windows=SUNDAYS), rollout(2, windows=SUNDAYS)
     configuration = rollout(3, kind="configuration")
     assert Case(release, configuration, needs="1.0").said[1] == "ready"
-    assert Case(release, configuration, needs="1.4").said[1] == "waiting: release gw 1.4 comes first"
-    assert Case(maps, configuration).said[1] == "waiting: maps meters 1.4 comes first"
+    assert (
+        Case(release, configuration, needs="1.4").said[1] == "waiting: release gw 1.4 must be installed first"
+    )
+    assert Case(maps, configuration).said[1] == "waiting: maps meters 1.4 must be installed first"
     assert Case(replace(maps, number=4), configuration).said[1] == "ready"
 
 
-def test_it_goes_back_from_what_runs_and_does_not_come_again() -> None:
+def test_rollback_applies_to_an_installed_update_which_is_not_reinstalled() -> None:
     case, orders = Case(rollout()), Orders(go_back=(1,))
     assert case.request(orders) is None
     for phase in ("watching", "kept"):
@@ -118,7 +120,7 @@ def test_it_goes_back_from_what_runs_and_does_not_come_again() -> None:
     assert case.request(orders) is None
 
 
-def test_an_update_that_the_plan_has_dropped_is_told_only_while_it_is_under_way() -> None:
+def test_update_dropped_from_the_plan_is_reported_only_while_in_progress() -> None:
     case = Case(rollout(2), is_paired=False)
     case.installer_says("watching", 1)
     assert (case.said, case.request()) == (["watching", "ready"], None)
@@ -126,21 +128,21 @@ def test_an_update_that_the_plan_has_dropped_is_told_only_while_it_is_under_way(
     assert case.said == ["ready"]
 
 
-def test_what_is_not_all_there_says_why() -> None:
+def test_incomplete_download_reports_the_reason() -> None:
     case = Case(rollout(), postponed={1: "later"})
-    for stock, said in (
+    for stock, status in (
         (None, "fetching"),
         (InboxContents(), "waiting: later"),
         (InboxContents(trouble="no line"), "waiting: no line"),
         (InboxContents(trouble="altered", is_refused=True), "refused: altered"),
     ):
         case.notes[1].stock = stock
-        assert (case.said, case.request(Orders(start=(Permit(rollout=1),)))) == ([said], None)
+        assert (case.said, case.request(Orders(start=(Permit(rollout=1),)))) == ([status], None)
     assert Case(rollout(), offers=(Offer(rollout(), None, "x" * 9000),)).said == ["refused: " + "x" * 2000]
     assert Case(rollout(), expires_ms=MONDAY_MS).said == ["waiting: the repository's signatures have expired"]
 
 
-def test_members_without_a_server_never_begin_while_another_may_be_under_way() -> None:
+def test_cluster_members_without_a_server_never_update_concurrently() -> None:
     cases = [Case(rollout(), is_paired=False, cluster=ClusterSeat(position=at, members=3)) for at in range(3)]
     may_begin: list[list[int]] = [[], [], []]
     for time_s in range(0, 5400, 20):
@@ -151,4 +153,4 @@ def test_members_without_a_server_never_begin_while_another_may_be_under_way() -
     assert all(may_begin)
     assert min(apart_s) > 600 + 200
     away = Case(rollout(), is_paired=False, cluster=ClusterSeat(members=3, away=(2,)))
-    assert away.said == ["waiting: member 2 of its cluster is away"]
+    assert away.said == ["waiting: member 2 of its cluster is unreachable"]

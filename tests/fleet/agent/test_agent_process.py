@@ -44,10 +44,8 @@ from tests.system.waiting import until
 MAPS = {"meter.yaml": b"tags: {}"}
 
 
-def command(gateway: JoinedGateway, *words: str) -> Result:
-    return CliRunner().invoke(
-        fleet, [*words, "--state", str(gateway.locations.state)], catch_exceptions=False
-    )
+def command(gateway: JoinedGateway, *args: str) -> Result:
+    return CliRunner().invoke(fleet, [*args, "--state", str(gateway.locations.state)], catch_exceptions=False)
 
 
 def verify_as_installer(gateway: JoinedGateway) -> Verified:
@@ -58,23 +56,23 @@ def verify_as_installer(gateway: JoinedGateway) -> Verified:
 
 
 def closed_window() -> tuple[Window, ...]:
-    """Opens in three days."""
+    """Return a maintenance window that opens in three days."""
     return (Window(days=((datetime.now(UTC).weekday() + 3) % 7,), start_minute=600, end_minute=660),)
 
 
-def test_an_update_goes_from_a_web_server_to_the_installer_and_leaves_a_clean_inbox(
+def test_update_from_a_web_server_reaches_the_installer_and_inbox_is_cleaned(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
     rollout = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("5", "all")))
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     with gateway.running():
         gateway.ask("ask-now")
-        # A plain web server gives no turns, so stages do not hold it back.
+        # A plain web server issues no permits, so stages do not delay the update.
         assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number)
-        inbox, found = FolderSource(gateway.locations.inbox), verify_as_installer(gateway)
-        assert found.offers[0].manifest
-        assert found.offers[0].manifest.content
-        tree = unpack(found.offers[0].manifest.content, FileStore(gateway.locations.store), inbox)
+        inbox, verified = FolderSource(gateway.locations.inbox), verify_as_installer(gateway)
+        assert verified.offers[0].manifest
+        assert verified.offers[0].manifest.content
+        tree = unpack(verified.offers[0].manifest.content, FileStore(gateway.locations.store), inbox)
         assert [entry.path for entry in tree.entries] == ["meter.yaml"]
 
         gateway.installer_says(rollout, "watching")
@@ -83,30 +81,30 @@ def test_an_update_goes_from_a_web_server_to_the_installer_and_leaves_a_clean_in
         assert f"{rollout.number}         maps meters 1.4  watching" in command(gateway, "local").output
         gateway.installer_says(rollout, "kept")
         until(lambda: not gateway.inbox_pieces(), "the inbox is cleaned")
-        shown = command(gateway, "local")
-        assert (shown.exit_code, shown.output.splitlines()[-1]) == (0, "no update waits")
+        result = command(gateway, "local")
+        assert (result.exit_code, result.output.splitlines()[-1]) == (0, "no pending updates")
         assert not gateway.locations.request.exists()
 
     gateway.installer_says(rollout, "failed", "no values reach the broker")
     report = current_view(gateway.locations).report
     assert report is not None
-    assert [one.phase for one in report.updates] == ["failed"]
-    shown = command(gateway, "local")
-    assert shown.exit_code == 1
-    assert "warning: the agent does not run" in shown.output
-    assert "warning: maps meters 1.4 has failed: no values reach the broker" in shown.output
+    assert [entry.phase for entry in report.updates] == ["failed"]
+    result = command(gateway, "local")
+    assert result.exit_code == 1
+    assert "warning: the agent is not running" in result.output
+    assert "warning: maps meters 1.4 has failed: no values reach the broker" in result.output
     assert json.loads(command(gateway, "local", "--json").output)["is_running"] is False
-    with pytest.raises(FleetError, match="the agent does not answer"):
+    with pytest.raises(FleetError, match="the agent is not responding"):
         command(gateway, "ask-now")
 
 
-def test_a_gateway_outside_any_fleet_is_told_so(tmp_path: Path) -> None:
-    for words in (["local"], ["ask-now"], ["update-now", "1"]):
-        with pytest.raises(FleetError, match="has joined no fleet"):
-            CliRunner().invoke(fleet, [*words, "--state", str(tmp_path)], catch_exceptions=False)
+def test_commands_fail_if_the_gateway_has_not_joined_a_fleet(tmp_path: Path) -> None:
+    for args in (["local"], ["ask-now"], ["update-now", "1"]):
+        with pytest.raises(FleetError, match="has not joined a fleet"):
+            CliRunner().invoke(fleet, [*args, "--state", str(tmp_path)], catch_exceptions=False)
 
 
-def test_it_ends_for_a_new_release_once_the_trial_is_over(
+def test_agent_exits_for_a_new_release_once_probation_ends(
     tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     gateway = JoinedGateway(tmp_path / "pump-1", repository)
@@ -128,7 +126,7 @@ def test_it_ends_for_a_new_release_once_the_trial_is_over(
     asyncio.run(main())
 
 
-def test_a_stick_that_is_being_read_when_the_settings_change_is_imported(
+def test_stick_import_survives_a_settings_change(
     tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The same happens when an earlier import moves the gateway to another group."""
@@ -161,13 +159,13 @@ def test_a_stick_that_is_being_read_when_the_settings_change_is_imported(
     asyncio.run(main())
 
 
-def test_the_agent_loads_nothing_large() -> None:
+def test_agent_imports_no_large_packages() -> None:
     large = ["pydantic", "tuf", "cryptography", "pycurl", "grpc", "zstandard", "yaml"]
     assert_not_loaded(large, modules_loaded_by("import gateway.fleet.agent.__main__"))
 
 
 @pytest.mark.long
-def test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill(
+def test_download_resumes_after_disconnects_and_a_kill(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
     """balena-os/balena-supervisor#140."""
@@ -176,7 +174,7 @@ def test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill(
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     with gateway.running():
         gateway.ask("ask-now")
-        update = gateway.await_update(rollout, "waiting", "the connection ended after 400.0 kB")
+        update = gateway.await_update(rollout, "waiting", "connection closed after 400.0 kB")
         assert 400_000 <= update.fetched_bytes < update.total_bytes
         assert gateway.process
         gateway.process.kill()
@@ -187,19 +185,24 @@ def test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill(
 
 
 @pytest.mark.long
-def test_what_waits_for_its_window_is_fetched_in_cheap_hours_unless_a_person_wants_it(
+def test_update_awaiting_its_window_downloads_off_peak_unless_requested(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
     image = {"image.bin": noise(300_000)}
     rollout = repository.roll_out("firmware", "board", "2", image, policy=Policy(windows=closed_window()))
     small = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(windows=closed_window()))
-    begin = (datetime.now(UTC).hour + 6) % 24 * 60
-    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url, cheap_minutes=(begin, begin + 60))
+    start_minute = (datetime.now(UTC).hour + 6) % 24 * 60
+    gateway = JoinedGateway(
+        tmp_path / "pump-1", repository, server.url, cheap_minutes=(start_minute, start_minute + 60)
+    )
     with gateway.running():
         gateway.ask("ask-now")
         gateway.await_update(small, "waiting", "its window opens on")
-        until(lambda: (one := gateway.update(rollout)) and one.total_bytes > 300_000, "it is sized up")
-        assert gateway.await_update(rollout, "waiting", f" {begin // 60:02}:00, when").fetched_bytes < 5000
+        until(lambda: (entry := gateway.update(rollout)) and entry.total_bytes > 300_000, "it is sized up")
+        assert (
+            gateway.await_update(rollout, "waiting", f" {start_minute // 60:02}:00, when").fetched_bytes
+            < 5000
+        )
         assert not gateway.locations.request.exists()
         with pytest.raises(FleetError, match=f"found the roll-out '77', expected .*{rollout.number}"):
             gateway.ask("install", rollout="77")
@@ -214,7 +217,7 @@ def test_what_waits_for_its_window_is_fetched_in_cheap_hours_unless_a_person_wan
 
 
 @pytest.mark.long
-def test_bad_input_is_refused_by_name_and_the_good_that_follows_is_taken(
+def test_bad_input_is_rejected_with_a_reason_and_later_good_input_accepted(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
     unfit = repository.roll_out("firmware", "board", "2", MAPS, needs=Needs(machine="riscv64"))
@@ -224,18 +227,18 @@ def test_bad_input_is_refused_by_name_and_the_good_that_follows_is_taken(
         server.fault = lambda request, data: "timestamp" in request.path and answer(request, 200, data[:-9])
         report = gateway.ask("ask-now").report
         assert report
-        assert "metadata/timestamp.json is damaged" in report.trouble
+        assert "metadata/timestamp.json is corrupt" in report.trouble
 
         server.fault = lambda request, data: "pieces" in request.path and answer(request, 200, data[::-1])
         gateway.ask("ask-now")
-        gateway.await_update(unfit, "refused", "is made for riscv64")
+        gateway.await_update(unfit, "refused", "is built for riscv64")
         gateway.await_update(rollout, "refused", "is altered")
         assert not gateway.inbox_pieces()
 
         server.fault = lambda request, _: answer(request, 503)
-        shown = command(gateway, "ask-now")
-        assert shown.exit_code == 1
-        assert "the last try failed" in shown.output
+        result = command(gateway, "ask-now")
+        assert result.exit_code == 1
+        assert "last attempt failed" in result.output
 
         server.fault = lambda *_: False
         assert not gateway.ask("ask-now").contact_trouble
@@ -257,7 +260,7 @@ def test_new_keys_and_a_move_are_passed_to_the_installer(
     of_labs = repository.roll_out("maps", "meters", "2.0", MAPS, to="labs")
     with gateway.running():
         gateway.ask("ask-now")
-        assert gateway.take_request().action == "refresh"  # and nothing of the group that it leaves
+        assert gateway.take_request().action == "refresh"  # and no update from its old group
         identity = gateway.locations.identity
         identity.write_text(identity.read_text().replace("plants", "labs"))
         assert gateway.take_request().rollout == of_labs.number
@@ -265,7 +268,7 @@ def test_new_keys_and_a_move_are_passed_to_the_installer(
 
 @pytest.mark.long
 @pytest.mark.parametrize("rule", ["ask", "automatic", "never"])
-def test_a_stick_is_taken_by_its_rule_and_gets_the_reports(
+def test_stick_is_imported_according_to_the_setting_and_receives_reports(
     tmp_path: Path, repository: SignedRepository, rule: str
 ) -> None:
     rollout = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("1", "all")))
@@ -274,7 +277,7 @@ def test_a_stick_is_taken_by_its_rule_and_gets_the_reports(
     shutil.copytree(repository.folder, folder)
     with gateway.running():
         if rule == "never":
-            with pytest.raises(FleetError, match="takes no sticks"):
+            with pytest.raises(FleetError, match="does not accept USB sticks"):
                 gateway.ask("import", folder=str(folder))
             assert not gateway.ask().sticks
             return
@@ -288,7 +291,7 @@ def test_a_stick_is_taken_by_its_rule_and_gets_the_reports(
         gateway.installer_says(rollout, "kept")
 
         def phases() -> list[str]:
-            return [one.phase for signed in read_reports(folder).reports for one in signed.report.updates]
+            return [entry.phase for signed in read_reports(folder).reports for entry in signed.report.updates]
 
         until(lambda: phases() == ["kept"], "the stick has the last report")
         shutil.rmtree(folder.parent)
@@ -296,15 +299,15 @@ def test_a_stick_is_taken_by_its_rule_and_gets_the_reports(
 
 
 @pytest.mark.long
-def test_one_agent_runs_and_it_ends_when_the_gateway_has_left(
+def test_only_one_agent_runs_and_it_exits_after_leaving_the_fleet(
     tmp_path: Path, repository: SignedRepository, server: WebServer
 ) -> None:
     gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
     gateway.locations.agent_memory.write_bytes(b"\xff{")
     with gateway.running("-m", "gateway.cli.main", "fleet", "agent"):
-        words = [sys.executable, "-m", "gateway.fleet.agent", "--state", str(gateway.locations.state)]
-        second = subprocess.run(words, capture_output=True, text=True, check=False)
-        assert (second.returncode, "another agent runs" in second.stderr) == (1, True)
+        args = [sys.executable, "-m", "gateway.fleet.agent", "--state", str(gateway.locations.state)]
+        second = subprocess.run(args, capture_output=True, text=True, check=False)
+        assert (second.returncode, "another agent is running" in second.stderr) == (1, True)
         gateway.configure(site="south")
         until(lambda: (report := gateway.ask().report) and report.site == "south", "new settings are taken")
         leave(gateway.locations)

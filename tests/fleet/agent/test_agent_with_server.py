@@ -30,20 +30,21 @@ def keeper(tmp_path: Path) -> Iterator[RunningServer]:
         yield running
 
 
-def phases(keeper: RunningServer) -> dict[str, list[str]]:
+def phases(server: RunningServer) -> dict[str, list[str]]:
     return {
-        one.gateway: [update.phase for update in one.updates] for one in keeper.ask("reports", list[Report])
+        report.gateway: [update.phase for update in report.updates]
+        for report in server.ask("reports", list[Report])
     }
 
 
-def await_published(keeper: RunningServer, rollout: Rollout) -> None:
+def await_published(server: RunningServer, rollout: Rollout) -> None:
     until(
-        lambda: rollout.number in [one.number for one in keeper.ask("status", FleetView).rollouts],
+        lambda: rollout.number in [view.number for view in server.ask("status", FleetView).rollouts],
         "published",
     )
 
 
-def test_a_certificate_is_renewed_in_time_and_also_after_its_end(keeper: RunningServer) -> None:
+def test_certificate_is_renewed_before_and_after_expiry(keeper: RunningServer) -> None:
     gateway = paired(keeper, "pump-1")
     first_ms, report = certificate_end_ms(gateway.locations), Report(gateway="pump-1", group="plants")
     with gateway.upstream() as upstream:
@@ -57,7 +58,7 @@ def test_a_certificate_is_renewed_in_time_and_also_after_its_end(keeper: Running
 
 
 @pytest.mark.long
-def test_two_gateways_share_take_their_turns_and_go_back(keeper: RunningServer) -> None:
+def test_two_gateways_share_a_download_update_in_turn_and_roll_back(keeper: RunningServer) -> None:
     stream = Address(LOOPBACK, int(keeper.view().stream.rpartition(":")[2]))
     first, second = (
         paired(keeper, name, stream=stream, share=ShareSettings(listen=Address(LOOPBACK, free_port())))
@@ -68,7 +69,7 @@ def test_two_gateways_share_take_their_turns_and_go_back(keeper: RunningServer) 
             gateway.ask("ask-now")
         image, policy = {"image.bin": noise(300_000)}, Policy(stages=("1", "all"))
         rollout = keeper.repository.roll_out("firmware", "board", "2", image, policy=policy)
-        # Nobody tells them to ask: they hear of it by the stream.
+        # The test does not make them poll: the stream notifies them.
         until(
             lambda: phases(keeper) == {"pump-1": ["ready"], "pump-2": ["ready"]},
             "both are ready",
@@ -77,7 +78,7 @@ def test_two_gateways_share_take_their_turns_and_go_back(keeper: RunningServer) 
         until(lambda: first.locations.request.exists() or second.locations.request.exists(), "one begins")
         if second.locations.request.exists():
             first, second = second, first
-        assert sum(one.ask().line_bytes_total for one in (first, second)) < 1.2 * 300_000
+        assert sum(gateway.ask().line_bytes_total for gateway in (first, second)) < 1.2 * 300_000
         assert first.take_request() == InstallRequest(action="install", rollout=rollout.number)
         first.installer_says(rollout, "watching")
         until(lambda: ["watching"] in phases(keeper).values(), "the server hears of the trial")
@@ -94,7 +95,7 @@ def test_two_gateways_share_take_their_turns_and_go_back(keeper: RunningServer) 
 
 
 @pytest.mark.long
-def test_what_happens_while_the_server_is_away_is_told_later(keeper: RunningServer) -> None:
+def test_result_during_a_server_outage_is_reported_later(keeper: RunningServer) -> None:
     """mendersoftware/mender#116."""
     keeper.stop()
     keeper.configure(listen=Address(LOOPBACK, free_port()))

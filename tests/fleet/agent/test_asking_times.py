@@ -1,4 +1,4 @@
-"""When gateways ask."""
+"""When gateways poll the server."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def times_of(seed: int = 1) -> AskingTimes:
 
 
 def ask(times: AskingTimes, *, fails: bool = False, is_hurried: bool = False, again_s: int = 0) -> float:
-    """The next question; returns when it was."""
+    """Simulate the next poll and return its time."""
     now_s = times.due_s
     times.begin(now_s)
     if fails:
@@ -23,24 +23,24 @@ def ask(times: AskingTimes, *, fails: bool = False, is_hurried: bool = False, ag
     return now_s
 
 
-def test_a_thousand_gateways_do_not_come_at_once_after_a_power_cut() -> None:
-    """Their server is back ten minutes later."""
-    answered: Counter[int] = Counter()
+def test_polls_of_a_thousand_gateways_are_spread_out_after_a_power_cut() -> None:
+    """The server comes back ten minutes after the gateways."""
+    polls_per_second: Counter[int] = Counter()
     for times in map(times_of, range(1000)):
         while times.due_s < 3600:
-            answered[int(times.due_s)] += 1
+            polls_per_second[int(times.due_s)] += 1
             ask(times, fails=times.due_s < 600)
-    assert max(count for second, count in answered.items() if second >= 600) <= 12
-    assert max(answered.values()) <= 30
+    assert max(count for second, count in polls_per_second.items() if second >= 600) <= 12
+    assert max(polls_per_second.values()) <= 30
 
 
-def test_it_asks_sooner_where_the_server_says_so() -> None:
+def test_server_can_request_an_earlier_poll() -> None:
     times = times_of()
     assert 675 <= -ask(times) + times.due_s <= 1125
     assert 90 <= -ask(times, again_s=120) + times.due_s <= 120
 
 
-def test_failures_slow_it_down_but_not_while_the_server_waits_for_it() -> None:
+def test_failures_back_off_less_while_the_server_waits_for_the_gateway() -> None:
     for is_hurried, longest_s in ((False, 900), (True, 120)):
         times = times_of()
         pauses_s = [-ask(times, fails=True, is_hurried=is_hurried) + times.due_s for _ in range(2000)]
@@ -48,7 +48,7 @@ def test_failures_slow_it_down_but_not_while_the_server_waits_for_it() -> None:
         assert longest_s / 2 <= min(pauses_s[10:]) <= max(pauses_s) <= longest_s + 1e-6
 
 
-def test_a_change_is_reported_at_once_also_one_during_a_question() -> None:
+def test_change_during_a_poll_is_reported_immediately() -> None:
     times = times_of()
     times.begin(100)
     times.changed(100.1)
@@ -56,13 +56,13 @@ def test_a_change_is_reported_at_once_also_one_during_a_question() -> None:
     assert times.due_s <= 101
 
 
-def test_a_flood_of_notifications_makes_few_questions_and_the_last_is_followed() -> None:
-    times, asked_s = times_of(), []
+def test_notification_flood_is_rate_limited_and_the_last_triggers_a_poll() -> None:
+    times, polls_s = times_of(), []
     for tenth in range(6000):
         times.notified(tenth / 10)
         if times.due_s <= tenth / 10:
-            asked_s.append(ask(times))
+            polls_s.append(ask(times))
     times.notified(600)
-    assert asked_s[0] <= 2
-    assert len(asked_s) <= 5 + 600 / 20
+    assert polls_s[0] <= 2
+    assert len(polls_s) <= 5 + 600 / 20
     assert times.due_s <= 600 + 22

@@ -34,8 +34,8 @@ def documents(waiting: int, refused: int, held: str | None = None) -> dict[str, 
 
 def condition(*topics: RefusedTopicView, **fields: object) -> Condition:
     status = msgspec.json.decode(msgspec.json.encode({"time": NOW, **fields}), type=Status)
-    refused = msgspec.json.decode(msgspec.json.encode(RefusedList(topics=topics)), type=RefusedMessages)
-    return _condition_of(status, refused)
+    rejected = msgspec.json.decode(msgspec.json.encode(RefusedList(topics=topics)), type=RefusedMessages)
+    return _condition_of(status, rejected)
 
 
 @pytest.mark.parametrize(
@@ -60,18 +60,18 @@ def test_nothing_is_counted_twice() -> None:
         uplink="cloud", topic="a", messages=4, size_bytes=40, since=since, reason="", is_resending=False
     )
     pending = {"uplink": 5, "destination": 20, "server": 300, "journal": 1}
-    found = condition(
+    result = condition(
         topic,
         uplinks=[{"name": "cloud", "backlog": 1, "backlog_bytes": 7, "backlog_age_s": 2}],
         servers=[{"backlog": 300}],
         services=documents(20, 5000),
         components=[{"kind": kind, "pending": count} for kind, count in pending.items()],
     )
-    assert (found.backlog, found.backlog_bytes, found.backlog_age_s) == (5325, 2047, 3600)
-    assert "backlog" in found.problems()
+    assert (result.backlog, result.backlog_bytes, result.backlog_age_s) == (5325, 2047, 3600)
+    assert "backlog" in result.problems()
 
 
-def test_refused_messages_are_requested_only_if_there_may_be_any() -> None:
+def test_rejected_messages_are_requested_only_if_there_may_be_any() -> None:
     assert Component("uplink", "degraded").may_have_refused_messages
     assert Component("uplink", "down", 2, "batches and messages").may_have_refused_messages
     assert not Component("uplink", "ok", 2, "batches").may_have_refused_messages

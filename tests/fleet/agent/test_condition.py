@@ -1,4 +1,4 @@
-"""What the agent finds out about its gateway, and the files that it uploads."""
+"""The gateway condition that the agent observes, and the files that it uploads."""
 
 from __future__ import annotations
 
@@ -45,10 +45,10 @@ def digest(text):
 
 
 def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
-    locations, home = Locations.of(tmp_path / "state"), tmp_path / "config"
+    locations, config_dir = Locations.of(tmp_path / "state"), tmp_path / "config"
     locations.updates.mkdir(parents=True)
-    home.mkdir()
-    detector, main = DriftDetector(locations), home / "gateway.yaml"
+    config_dir.mkdir()
+    detector, main = DriftDetector(locations), config_dir / "gateway.yaml"
 
     def differences(running="sent", installer=INSTALLED, **more):
         files = {"gateway.yaml": digest(running)} | {
@@ -62,7 +62,7 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
     assert differences() is None  # an older installer
     sent = SentFiles(
         installed=INSTALLED.installed,
-        home=str(home),
+        home=str(config_dir),
         configuration="1",
         version="reformatted",
         files={"gateway.yaml": digest("sent")},
@@ -71,10 +71,10 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
     write_record(locations.sent_files, sent)
     assert detector.differences(INSTALLED, None) == ["gateway.yaml is missing or unreadable"]
     for name in ("gateway", "local", "extra"):
-        (home / f"{name}.yaml").write_text("sent")
+        (config_dir / f"{name}.yaml").write_text("sent")
     assert differences(local="old") == []
     assert differences("reformatted") == []
-    assert differences("other") == ["the gateway runs another version of gateway.yaml"]
+    assert differences("other") == ["the gateway is running a different version of gateway.yaml"]
     assert differences(local="new", extra="new") == ["local.yaml was changed", "extra.yaml was added"]
     main.write_text("edited")
     assert differences() == ["gateway.yaml was changed (not loaded yet)"]
@@ -86,9 +86,9 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
 
 @pytest.mark.parametrize("published_ms", [MONDAY_MS, MONDAY_MS - 21 * 3_600_000], ids=["closed", "open"])
 def test_a_window_cannot_open_while_the_clock_says_1970(published_ms):
-    behind = {"now_ms": published_ms, "is_clock_behind": is_clock_behind(0, published_ms)}
-    assert Case(rollout(windows=SUNDAYS), **behind).said == [f"waiting: {CLOCK_IS_BEHIND}"]
-    assert Case(rollout(), **behind).said == ["ready"]
+    situation = {"now_ms": published_ms, "is_clock_behind": is_clock_behind(0, published_ms)}
+    assert Case(rollout(windows=SUNDAYS), **situation).said == [f"waiting: {CLOCK_IS_BEHIND}"]
+    assert Case(rollout(), **situation).said == ["ready"]
 
 
 def test_a_small_configuration_is_fetched_onto_a_nearly_full_disk(tmp_path, monkeypatch):
@@ -117,7 +117,7 @@ def config(plant):  # noqa: F811
 
 
 @pytest.mark.long
-def test_a_real_gateway_is_observed_through_an_update_an_edit_and_its_death(make_gateway, config, tmp_path):  # noqa: F811
+def test_real_gateway_is_observed_through_an_update_an_edit_and_a_kill(make_gateway, config, tmp_path):  # noqa: F811
     gateway = make_gateway(config)
     site = JoinedSite(
         Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
@@ -133,7 +133,9 @@ def test_a_real_gateway_is_observed_through_an_update_an_edit_and_its_death(make
     gateway.reload()
     assert observer.observe().condition.drift == ("gateway.yaml was changed",)
     (gateway.config_dir / "gateway.yaml").write_text(sent)
-    assert observer.observe().condition.drift == ("the gateway runs another version of gateway.yaml",)
+    assert observer.observe().condition.drift == (
+        "the gateway is running a different version of gateway.yaml",
+    )
     gateway.kill()
     condition = observer.observe().condition
     assert (condition.process, condition.good_tags, condition.drift) == ("stopped", None, ())
@@ -143,14 +145,14 @@ def test_a_real_gateway_is_observed_through_an_update_an_edit_and_its_death(make
 def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tmp_path: Path):  # noqa: F811
     gateway = make_gateway(config)
     gateway.start()
-    with contextlib.closing(RunningServer(tmp_path / "keeper")) as keeper:
-        pairing = Pairing(Locations.of(gateway.state), keeper.url, "gw")
-        keeper.admit(pairing.code)
+    with contextlib.closing(RunningServer(tmp_path / "keeper")) as server:
+        pairing = Pairing(Locations.of(gateway.state), server.url, "gw")
+        server.admit(pairing.code)
         pairing.result()
-        agent, state = JoinedGateway(gateway.state, None, ask_s=1), keeper.locations.state
+        agent, state = JoinedGateway(gateway.state, None, ask_s=1), server.locations.state
 
         def view():
-            return keeper.ask("status", FleetView).gateways[0]
+            return server.ask("status", FleetView).gateways[0]
 
         with agent.running():
             until(lambda: view().condition and view().condition.good_tags, "a report")

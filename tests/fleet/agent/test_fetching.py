@@ -1,4 +1,4 @@
-"""Pieces over a line that cuts, trickles, lies, or leads through a proxy."""
+"""Downloading update pieces with dropped connections, slow servers, invalid responses and proxies."""
 
 from __future__ import annotations
 
@@ -49,21 +49,21 @@ def gateway(tmp_path: Path, repository: SignedRepository, server: WebServer) -> 
 
 
 def offsets(server: WebServer) -> list[int]:
-    """Of the requests for the last piece."""
+    """Return the start offsets of the requests for the last piece."""
     return [first for path, first in server.pieces if path == server.pieces[-1][0]]
 
 
 def fetch_cut(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> Path:
-    """Returns the beginning that stays."""
+    """Run a download that is interrupted, and return the partial file that it leaves."""
     server.fault = cut_after(100_000)
-    with pytest.raises(SourceUnavailable, match="the connection ended after"):
+    with pytest.raises(SourceUnavailable, match="connection closed after"):
         gateway.fetch(manifest)
     server.fault = lambda *_: False
     (partial,) = gateway.locations.inbox.glob("partial/*")
     return partial
 
 
-def test_it_goes_on_where_it_was(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> None:
+def test_interrupted_download_resumes(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> None:
     fetch_cut(gateway, server, manifest)
     fetch_cut(gateway, server, manifest)
     state = gateway.fetch(manifest)
@@ -74,7 +74,7 @@ def test_it_goes_on_where_it_was(gateway: JoinedGateway, server: WebServer, mani
     assert 50_000 < state.line_bytes < 52_000
 
 
-def test_a_spoiled_beginning_costs_one_more_fetch(
+def test_corrupt_partial_file_is_downloaded_again_from_the_start(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest
 ) -> None:
     fetch_cut(gateway, server, manifest).write_bytes(bytes(100_000))
@@ -82,7 +82,7 @@ def test_a_spoiled_beginning_costs_one_more_fetch(
     assert offsets(server) == [0, 100_000, 0]
 
 
-def test_a_server_without_ranges_or_with_wrong_ones(
+def test_server_with_wrong_or_no_range_support(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest
 ) -> None:
     fetch_cut(gateway, server, manifest)
@@ -94,28 +94,28 @@ def test_a_server_without_ranges_or_with_wrong_ones(
     assert len(offsets(server)) == 3
 
 
-def test_a_piece_that_is_damaged_in_the_inbox_comes_again(gateway: JoinedGateway, manifest: Manifest) -> None:
+def test_piece_corrupted_in_the_inbox_is_downloaded_again(gateway: JoinedGateway, manifest: Manifest) -> None:
     gateway.fetch(manifest)
     large = max(gateway.locations.inbox.glob("pieces/*/*"), key=lambda path: path.stat().st_size)
-    sound = large.read_bytes()
-    large.write_bytes(sound[::-1])
+    original = large.read_bytes()
+    large.write_bytes(original[::-1])
     gateway.fetch(manifest)
-    assert large.read_bytes() == sound
+    assert large.read_bytes() == original
 
 
-def test_sizing_up_fetches_only_the_recipe(gateway: JoinedGateway, manifest: Manifest) -> None:
+def test_size_estimate_downloads_only_the_recipe(gateway: JoinedGateway, manifest: Manifest) -> None:
     state = gateway.fetch(manifest, bytes_max=0)
     assert (state.stock.is_complete, state.stock.total_bytes // 1000) == (False, 250)
     assert state.line_bytes < 2000
 
 
-def test_room_is_checked_first(
+def test_free_space_is_checked_before_downloading(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(RealFileSystem, "free_bytes", lambda *_: (256 << 20) + 100_000)
-    with pytest.raises(FleetError, match=r"there is no room for it: .* 256 MB stay free"):
+    with pytest.raises(FleetError, match=r"there is no room for it: .* 256 MB are reserved"):
         gateway.fetch(manifest)
-    assert len(server.pieces) == 2  # its recipe and its list of files
+    assert len(server.pieces) == 2  # only the recipe and the file list
 
 
 def endless(head: bytes, data: bytes, pause_s: float = 0.0) -> support.Fault:
@@ -129,15 +129,19 @@ def endless(head: bytes, data: bytes, pause_s: float = 0.0) -> support.Fault:
     return fault
 
 
-def test_what_is_altered_too_long_or_missing_never_enters_the_inbox(
+def test_altered_oversized_or_missing_piece_never_enters_the_inbox(
     gateway: JoinedGateway, server: WebServer, manifest: Manifest
 ) -> None:
-    for fault, error, words in (
+    for fault, error, message in (
         (lambda request, data: answer(request, 200, data[::-1]), UpdateRefused, "is altered"),
         (lambda request, data: answer(request, 200, data[:-1]), UpdateRefused, "is altered"),
         (endless(b"HTTP/1.1 200 OK\r\n\r\n", bytes(99_000)), UpdateRefused, "found more than"),
-        (endless(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 1000), SourceUnavailable, "without end"),
-        (endless(b"", b"SSH-2.0\r\n" * 9000), SourceUnavailable, "no HTTP"),
+        (
+            endless(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 1000),
+            SourceUnavailable,
+            "the response is too large",
+        ),
+        (endless(b"", b"SSH-2.0\r\n" * 9000), SourceUnavailable, "not valid HTTP"),
         (lambda request, _: answer(request, 403), NotPublished, "has no file pieces/"),
         (
             lambda request, _: answer(request, 301, b"", "Location: /new"),
@@ -146,20 +150,20 @@ def test_what_is_altered_too_long_or_missing_never_enters_the_inbox(
         ),
     ):
         server.fault = fault
-        with pytest.raises(error, match=words):
+        with pytest.raises(error, match=message):
             gateway.fetch(manifest)
         assert not gateway.inbox_pieces()
 
 
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: "])
-def test_a_server_that_trickles_is_given_up(server: WebServer, head: bytes) -> None:
+def test_too_slow_download_times_out(server: WebServer, head: bytes) -> None:
     server.fault = endless(head, b"x", 0.02)
     client = WebClient(server.url, patience=StallLimits(silent_s=0.2, bytes_per_s_min=1000))
-    with pytest.raises(SourceUnavailable, match="next to nothing"):
+    with pytest.raises(SourceUnavailable, match="little or no data"):
         client.download("any", lambda *_: None, offset=0, bytes_max=10**6)
 
 
-def test_it_keeps_the_set_speed(
+def test_download_respects_the_speed_limit(
     gateway: JoinedGateway, manifest: Manifest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     slept: list[float] = []
@@ -169,28 +173,28 @@ def test_it_keeps_the_set_speed(
     assert gateway.fetch(manifest).line_bytes == round(1000 * sum(slept)) > 250_000
 
 
-def test_a_clock_that_follows_no_reference_does_not_lock_it_out_of_tls(
-    tmp_path: Path, repository: SignedRepository
-) -> None:
-    """To a gateway in another year every certificate has wrong dates, as this one has."""
-    authority, stranger = Authority(tmp_path, "plant"), Authority(tmp_path, "stranger")
+def test_unsynchronised_clock_does_not_prevent_tls(tmp_path: Path, repository: SignedRepository) -> None:
+    """If a gateway's clock is in the wrong year, every certificate looks out of date, like this one."""
+    authority, other_authority = Authority(tmp_path, "plant"), Authority(tmp_path, "stranger")
     unset: Any = SimpleNamespace(is_synchronised=lambda: False)
     synchronised: Any = SimpleNamespace(is_synchronised=lambda: True)
     with WebServer(repository.folder, authority.issue("web", days=-1)) as server:
-        for name, url, trusted, clock, words in (
+        for name, url, trusted, clock, message in (
             ("a", server.url, authority, unset, ""),
             ("b", server.url, authority, synchronised, "certificate has expired"),
-            ("c", server.url, stranger, unset, "unable to get local issuer"),
+            ("c", server.url, other_authority, unset, "unable to get local issuer"),
             ("d", server.url.replace("127.0.0.1", "localhost"), authority, unset, "Hostname mismatch"),
         ):
             gateway = JoinedGateway(tmp_path / name, repository, url, trusted.file.read_bytes())
-            expected = pytest.raises(SourceUnavailable, match=words) if words else contextlib.nullcontext()
+            expected = (
+                pytest.raises(SourceUnavailable, match=message) if message else contextlib.nullcontext()
+            )
             with gateway.upstream(clock) as upstream, expected:
                 upstream.prefer_newer_protocols()
                 assert upstream.read(TIMESTAMP, 9999) == (repository.folder / TIMESTAMP).read_bytes()
 
 
-def test_a_connection_that_has_ended_is_resumed(tmp_path: Path) -> None:
+def test_tls_session_is_resumed_on_reconnect(tmp_path: Path) -> None:
     authority, resumed = Authority(tmp_path, "plant"), []
 
     def hang_up(request: BaseHTTPRequestHandler, _: bytes) -> bool:
@@ -207,7 +211,7 @@ def test_a_connection_that_has_ended_is_resumed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("uses_curl", [False, True])
-def test_through_a_proxy_that_wants_a_password(
+def test_download_through_a_proxy_with_authentication(
     tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch, uses_curl: bool
 ) -> None:
     authority, tunnels = Authority(tmp_path, "plant"), []
@@ -218,9 +222,9 @@ def test_through_a_proxy_that_wants_a_password(
             answer(request, 407)
             return
         tunnels.append(request.path)
-        with socket.create_connection(("127.0.0.1", server.server_port)) as far:
+        with socket.create_connection(("127.0.0.1", server.server_port)) as target:
             request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
-            other = {far: request.connection, request.connection: far}
+            other = {target: request.connection, request.connection: target}
             while data := (end := select.select(other, [], [])[0][0]).recv(65_536):
                 other[end].sendall(data)
 
@@ -241,7 +245,7 @@ def test_through_a_proxy_that_wants_a_password(
     assert tunnels == [f"127.0.0.1:{server.server_port}"]
 
 
-def test_a_proxy_that_reads_plain_http_is_told_not_to_keep_the_timestamp(
+def test_http_proxy_is_instructed_not_to_cache_the_timestamp(
     gateway: JoinedGateway, server: WebServer, tmp_path: Path
 ) -> None:
     with WebServer(tmp_path) as proxy:
@@ -253,7 +257,7 @@ def test_a_proxy_that_reads_plain_http_is_told_not_to_keep_the_timestamp(
 
 
 @pytest.mark.parametrize("days", [90, 30 * 365])
-def test_the_end_of_a_certificate_is_read_as_cryptography_reads_it(
+def test_certificate_expiry_matches_the_cryptography_package(
     tmp_path: Path, gateway: JoinedGateway, days: int
 ) -> None:
     assert certificate_end_ms(gateway.locations) == 0
@@ -263,15 +267,15 @@ def test_the_end_of_a_certificate_is_read_as_cryptography_reads_it(
     assert certificate_end_ms(gateway.locations) == 1000 * end.timestamp()
 
 
-def test_cleaning_keeps_what_is_needed_and_what_neighbours_may_still_want(tmp_path: Path) -> None:
+def test_cleanup_keeps_needed_pieces_and_recent_ones_for_neighbours(tmp_path: Path) -> None:
     needed, recent, old = (Piece.of(data) for data in (b"needed", b"recent", b"old"))
-    kept = {needed.path, recent.path, "partial/begun", "metadata/2.snapshot.json"}
-    for path in (*kept, old.path, "partial/dropped", "metadata/1.snapshot.json", "targets/maps/a/1.json"):
+    retained = {needed.path, recent.path, "partial/begun", "metadata/2.snapshot.json"}
+    for path in (*retained, old.path, "partial/dropped", "metadata/1.snapshot.json", "targets/maps/a/1.json"):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).touch()
         os.utime(tmp_path / path, (0, 950 if path == recent.path else 0))
     Inbox(tmp_path).clean(
         pieces={needed.sha256, "begun"}, files={"metadata/2.snapshot.json"}, spared_s=100, now_s=1000
     )
-    assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == kept
+    assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == retained
     assert not (tmp_path / "targets").exists()

@@ -1,4 +1,4 @@
-"""The section `fleet`, and the gateway's service of that name."""
+"""The `fleet` configuration section and the gateway's fleet service."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ uplinks:
 """
 
 
-def test_the_section_becomes_the_settings(tmp_path: Path) -> None:
+def test_section_is_converted_to_agent_settings(tmp_path: Path) -> None:
     (tmp_path / "password").write_bytes("\ufeffpäss word\r\n".encode())
     (tmp_path / "gateway.yaml").write_text(
         f"{SITE}fleet:\n  ask: 1h\n  speed: 50kB\n  line: cloud\n  stick: never\n"
@@ -75,21 +75,21 @@ def test_the_section_becomes_the_settings(tmp_path: Path) -> None:
     ("section", "words"),
     [
         ("{line: clod}", "found no uplink 'clod'"),
-        ("{notify: {uplink: host, topic: news}}", "which takes no notifications"),
+        ("{notify: {uplink: host, topic: news}}", "which does not support notifications"),
         ("{notify: {uplink: cloud, topic: 'news/#'}}", "the wildcard #"),
         ("{share: {listen: 0.0.0.0}}", "the address at which neighbours reach this gateway"),
         ("{proxy: {address: 'p:1', username: gw}}", "found no password_file"),
         ("{speed: 5}", "a size with its unit"),
     ],
 )
-def test_a_fault_is_named_with_its_line(tmp_path: Path, section: str, words: str) -> None:
+def test_configuration_error_is_reported_with_its_line(tmp_path: Path, section: str, words: str) -> None:
     (tmp_path / "gateway.yaml").write_text(f"{SITE}fleet: {section}\n")
     (error,) = check(tmp_path, kinds()).errors
     assert "gateway.yaml:7:" in error
     assert words in error
 
 
-def test_warnings_name_what_a_person_should_see_to() -> None:
+def test_warnings_list_what_needs_operator_attention() -> None:
     updates = (Update(rollout=7, phase="failed", reason="no values"), Update(rollout=8, phase="retrying"))
     view = AgentView(
         report=Report(gateway="gw1", group="plants", updates=updates),
@@ -101,9 +101,9 @@ def test_warnings_name_what_a_person_should_see_to() -> None:
     )
     assert view.warnings(100 * DAY_MS) == [
         "maps meters 1.4 has failed: no values",
-        "the server is not reached for 7.0 h: no route",
+        "the server has been unreachable for 7.0 h: no route",
         "the repository expires in 9 d: run `gateway fleet renew` on it",
-        "its certificate expired 3 d ago: the fleet server has not renewed it",
+        "the gateway's certificate expired 3 d ago: the fleet server has not renewed it",
     ]
     well = AgentView(
         report=Report(gateway="gw1", group="plants"), unreached_s=3600, repository_expires_ms=DAY_MS * 15
@@ -111,7 +111,7 @@ def test_warnings_name_what_a_person_should_see_to() -> None:
     assert well.warnings(0) == []
 
 
-def test_a_gateway_that_has_joined_warns_of_an_agent_that_does_not_run(tmp_path: Path) -> None:
+def test_joined_gateway_warns_if_the_agent_is_not_running(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(f"{SITE}fleet:\n")
     clock, locations = SteppedClock(), Locations.of(tmp_path)
     locations.updates.mkdir()
@@ -136,14 +136,14 @@ def test_a_gateway_that_has_joined_warns_of_an_agent_that_does_not_run(tmp_path:
             assert service.health().warnings == ()
             clock.now_s += 61
             (warning,) = await asyncio.to_thread(until, lambda: service.health().warnings, "a warning")
-            assert warning.startswith("the agent does not run")
+            assert warning.startswith("the fleet agent is not running")
             await service.stop()
 
     asyncio.run(main())
     assert locations.settings.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_agent_learns_cluster_and_traffic_from_the_status(tmp_path: Path) -> None:
+def test_agent_reads_cluster_and_traffic_from_the_gateway_status(tmp_path: Path) -> None:
     members = tuple(
         MemberView(number=number, address="", role="voter", is_connected=number != 3) for number in (1, 2, 3)
     )
@@ -156,7 +156,7 @@ def test_the_agent_learns_cluster_and_traffic_from_the_status(tmp_path: Path) ->
     gateway = Gateway(locations=Locations.of(tmp_path), identity=identity, settings=settings)
     watch = GatewayWatch(gateway, memory, clock, UTC)
 
-    async def tell(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def serve_status(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         uplinks = tuple(
             UplinkStatus(
@@ -175,7 +175,9 @@ def test_the_agent_learns_cluster_and_traffic_from_the_status(tmp_path: Path) ->
 
     async def main() -> None:
         async with await open_control_socket(
-            lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(), tell), tmp_path / SOCKET, backlog=1
+            lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(), serve_status),
+            tmp_path / SOCKET,
+            backlog=1,
         ):
             for _ in range(13):
                 await watch.look()
@@ -191,7 +193,7 @@ def test_the_agent_learns_cluster_and_traffic_from_the_status(tmp_path: Path) ->
 
 @pytest.mark.interop
 @pytest.mark.long
-def test_a_gateway_keeps_a_fleet_and_hears_its_own_news_by_mqtt(
+def test_gateway_hosts_a_fleet_and_receives_its_own_mqtt_notification(
     tmp_path: Path,
     make_gateway: Any,  # noqa: F811
     background: Background,  # noqa: F811
@@ -199,8 +201,8 @@ def test_a_gateway_keeps_a_fleet_and_hears_its_own_news_by_mqtt(
 ) -> None:
     (tmp_path / "broker").mkdir()
     with mosquitto(tmp_path / "broker") as broker:
-        news = {"uplink": "broker", "topic": "fleet/{site}/news"}
-        server = {"listen": f"{LOOPBACK}:0", "repository": str(repository.folder), "notify": news}
+        notify = {"uplink": "broker", "topic": "fleet/{site}/news"}
+        server = {"listen": f"{LOOPBACK}:0", "repository": str(repository.folder), "notify": notify}
         config = {
             "version": 1,
             "gateway": {"name": "gw1", "site": "north"},
@@ -212,7 +214,7 @@ def test_a_gateway_keeps_a_fleet_and_hears_its_own_news_by_mqtt(
                     "budget": {"day": "1MB"},
                 }
             },
-            "fleet": {"ask": "1d", "notify": news, "server": server},
+            "fleet": {"ask": "1d", "notify": notify, "server": server},
         }
         gateway = make_gateway(config)
         gateway.start()

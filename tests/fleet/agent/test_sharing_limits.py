@@ -1,4 +1,4 @@
-"""Silent connections do not keep neighbours from a gateway that shares updates."""
+"""Idle connections do not lock neighbours out of a gateway that shares updates."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.patience import patience
 
 
 @reaches("gateway.fleet.agent.sharing.CONNECTIONS_MAX")
-def test_silent_connections_make_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_connection_is_evicted_for_a_new_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sharing, "CONNECTIONS_MAX", 3)
     monkeypatch.setattr(sharing, "SILENT_S", 3600)
 

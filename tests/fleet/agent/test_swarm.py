@@ -1,4 +1,4 @@
-"""Gateways of a site fetch from each other first."""
+"""Gateways at a site download from each other before using the upstream server."""
 
 from __future__ import annotations
 
@@ -69,9 +69,9 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path: Path, repository: SignedRepository, server: WebServer) -> Iterator[Site]:
-    made = Site(tmp_path, repository, server)
-    with contextlib.closing(made.background):
-        yield made
+    site = Site(tmp_path, repository, server)
+    with contextlib.closing(site.background):
+        yield site
 
 
 @pytest.fixture(scope="module")
@@ -84,20 +84,21 @@ def manifest(repository: SignedRepository) -> Manifest:
     return repository.add("firmware", "board", "2", {"image.bin": noise(60_000)})
 
 
-def test_each_piece_comes_once_over_the_line_at_the_same_time_or_later(
+def test_each_piece_is_downloaded_from_upstream_only_once(
     site: Site, server: WebServer, manifest: Manifest
 ) -> None:
     *early, late = (site.add() for _ in range(6))
-    server.fault = lambda *_: bool(time.sleep(0.05))  # so that the others find it on its way
+    # so that the other gateways find the download in progress
+    server.fault = lambda *_: bool(time.sleep(0.05))
     with ThreadPoolExecutor(len(early)) as pool:
-        states = list(pool.map(lambda one: one.fetch(manifest, site.swarm(one)), early))
+        states = list(pool.map(lambda gateway: gateway.fetch(manifest, site.swarm(gateway)), early))
     states.append(late.fetch(manifest, site.swarm(late)))
     assert all(state.stock.is_complete for state in states)
     assert Counter(server.pieces) == dict.fromkeys(server.pieces, 1)
     assert (states[-1].line_bytes, states[-1].neighbour_bytes) == (0, states[-1].stock.total_bytes)
 
 
-def test_another_takes_over_from_one_whose_line_broke(
+def test_neighbour_takes_over_an_interrupted_download(
     site: Site, server: WebServer, manifest: Manifest
 ) -> None:
     first, *others = (site.add() for _ in range(4))
@@ -111,7 +112,7 @@ def test_another_takes_over_from_one_whose_line_broke(
     assert len(server.pieces) == 1
 
 
-def test_metadata_comes_once_but_for_the_timestamp(
+def test_metadata_except_the_timestamp_is_downloaded_once(
     site: Site, server: WebServer, repository: SignedRepository
 ) -> None:
     rollout = repository.roll_out("maps", "meters", "1.4", {"meter.yaml": "tags: {}"})
@@ -127,7 +128,7 @@ def test_metadata_comes_once_but_for_the_timestamp(
 @pytest.mark.parametrize(
     "misdeed", ["dead", "silent", "altered", "too long", "always soon", "has nothing", "names a stranger"]
 )
-def test_a_bad_neighbour_costs_only_time(
+def test_misbehaving_neighbour_only_delays_the_download(
     tmp_path: Path,
     site: Site,
     server: WebServer,
@@ -135,27 +136,32 @@ def test_a_bad_neighbour_costs_only_time(
     monkeypatch: pytest.MonkeyPatch,
     misdeed: str,
 ) -> None:
-    with WebServer(server.folder) as bad, WebServer(server.folder) as stranger, socket.socket() as silent:
-        silent.bind((LOOPBACK, 0))
-        silent.listen()
+    with (
+        WebServer(server.folder) as bad,
+        WebServer(server.folder) as outsider,
+        socket.socket() as unresponsive,
+    ):
+        unresponsive.bind((LOOPBACK, 0))
+        unresponsive.listen()
 
         def fault(request: Any, data: bytes) -> bool:
             if request.command == "POST":
-                return answer(request, 200, (stranger if misdeed == "names a stranger" else bad).url.encode())
+                return answer(request, 200, (outsider if misdeed == "names a stranger" else bad).url.encode())
             bodies = {"altered": (200, data[::-1]), "too long": (200, data + b"!"), "always soon": (503, b"")}
             return answer(request, *bodies.get(misdeed, (404, b"")))
 
         bad.fault = fault
-        port = {"dead": dead_port(), "silent": silent.getsockname()[1]}.get(misdeed, bad.server_port)
+        port = {"dead": dead_port(), "silent": unresponsive.getsockname()[1]}.get(misdeed, bad.server_port)
         short = SwarmPatience(transfer=StallLimits(silent_s=0.2), soon_s=0.1, line_bytes_per_s_min=1e9)
         url, gateway = f"http://{LOOPBACK}:{port}", site.add()
         monkeypatch.setattr("gateway.fleet.agent.swarm.arbiter_of", lambda *_: url)
         state = gateway.fetch(manifest, Swarm(site.shares[0].url, [url], short))
-        assert (state.stock.is_complete, state.neighbour_bytes, stranger.requests) == (True, 0, [])
-        assert len({path.rpartition("/")[2] for path, _ in bad.requests}) <= 1  # it is not asked again
+        assert (state.stock.is_complete, state.neighbour_bytes, outsider.requests) == (True, 0, [])
+        # the neighbour is not tried again
+        assert len({path.rpartition("/")[2] for path, _ in bad.requests}) <= 1
 
 
-def test_it_sends_within_its_speed(site: Site, manifest: Manifest) -> None:
+def test_sharing_respects_the_speed_limit(site: Site, manifest: Manifest) -> None:
     first, second = site.add(bytes_per_s=100_000), site.add()
     first.fetch(manifest, site.swarm(first))
     began_s = time.monotonic()
@@ -163,7 +169,7 @@ def test_it_sends_within_its_speed(site: Site, manifest: Manifest) -> None:
     assert time.monotonic() - began_s >= (60_000 - 16_384) / 100_000
 
 
-def test_it_serves_pieces_and_a_webhook_and_nothing_else(site: Site, manifest: Manifest) -> None:
+def test_share_server_serves_only_pieces_and_a_webhook(site: Site, manifest: Manifest) -> None:
     gateway = site.add()
     gateway.fetch(manifest)
     share, recipe = site.shares[0], manifest.content.recipe
@@ -186,7 +192,7 @@ def test_it_serves_pieces_and_a_webhook_and_nothing_else(site: Site, manifest: M
         assert (client.post("notify", b"{}", bytes_max=0).status, site.notifications) == (202, 1)
 
 
-def test_arbiters_are_spread_and_stay_where_another_gateway_leaves() -> None:
+def test_arbiters_are_evenly_spread_and_stable_when_a_gateway_leaves() -> None:
     urls = [f"http://10.0.0.{number}:7480" for number in range(15)]
     before = {str(piece): arbiter_of(str(piece), urls) for piece in range(600)}
     assert len(Counter(before.values())) == 15

@@ -1,4 +1,4 @@
-"""Fetching from web servers that nobody here wrote: HTTP/1.1 and HTTP/2 from nginx, HTTP/3 from Caddy."""
+"""Downloading from third-party web servers: HTTP/1.1 and HTTP/2 from nginx, HTTP/3 from Caddy."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def serving(command: list[str], port: int) -> Iterator[None]:
     ("program", "bytes_per_s", "protocol"),
     [(nginx, 10**9, "HTTP/1.1"), (nginx, 0, "HTTP/2"), (caddy, 0, "HTTP/3")],
 )
-def test_it_goes_on_with_a_range_in_the_newest_protocol_of_the_server(
+def test_download_resumes_with_a_range_over_the_newest_protocol(
     tmp_path: Path, repository: SignedRepository, program: object, bytes_per_s: int, protocol: str
 ) -> None:
     authority, port = Authority(tmp_path, "plant"), free_port()
@@ -79,7 +79,7 @@ def test_it_goes_on_with_a_range_in_the_newest_protocol_of_the_server(
     large = max(repository.folder.glob("pieces/*/*"), key=lambda path: path.stat().st_size)
     url = f"https://{LOOPBACK}:{port}"
     with serving(program(tmp_path, repository.folder, port, authority.issue("web")), port):
-        # On a busy machine the handshake of QUIC may lose against that of TCP.
+        # On a busy machine, the QUIC handshake may lose the race against the TCP handshake.
         for attempt in range(5):
             state = tmp_path / f"pump-{attempt}"
             gateway = JoinedGateway(

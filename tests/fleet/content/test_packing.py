@@ -1,4 +1,4 @@
-"""What is packed comes out the same, and an update costs little more than what changed."""
+"""Packed trees unpack to the same files, and an update transfers little more than what changed."""
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -41,7 +41,7 @@ def gateway(tmp_path, repository):
     return Gateway(tmp_path / "gateway", repository)
 
 
-def test_an_update_comes_as_patches_and_gives_the_same_files(tmp_path, repository, gateway):
+def test_update_is_transferred_as_patches_and_yields_the_same_files(tmp_path, repository, gateway):
     old = pack(make_folder(tmp_path / "old", OLD), repository)
     new = pack(make_folder(tmp_path / "new", NEW), repository, [old])
     assert gateway.install(old, "old") > 120_000
@@ -50,7 +50,7 @@ def test_an_update_comes_as_patches_and_gives_the_same_files(tmp_path, repositor
     assert files_in(gateway.folder / "new") == NEW
 
 
-def test_a_gateway_without_the_older_tree_gets_the_whole(tmp_path, repository, gateway):
+def test_gateway_without_the_old_tree_downloads_the_full_content(tmp_path, repository, gateway):
     old = pack(make_folder(tmp_path / "old", OLD), repository)
     new = pack(make_folder(tmp_path / "new", NEW), repository, [old])
     fetched = gateway.fetch(new)
@@ -61,7 +61,7 @@ def test_a_gateway_without_the_older_tree_gets_the_whole(tmp_path, repository, g
     assert gateway.install(new, "again") == 0
 
 
-def test_a_folder_that_was_adopted_is_a_base_for_patches(tmp_path, repository, gateway):
+def test_adopted_folder_is_a_base_for_patches(tmp_path, repository, gateway):
     folder = make_folder(tmp_path / "old", OLD)
     new = pack(make_folder(tmp_path / "new", NEW), repository, [pack(folder, repository)])
     gateway.store.adopt(folder)
@@ -76,7 +76,7 @@ def small_bundles(monkeypatch):
 
 
 @pytest.mark.parametrize("damaged", ["lib/changed.so", "lib/same.so"])
-def test_a_damaged_file_of_the_older_tree_comes_whole_and_only_that(
+def test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full(
     tmp_path, repository, gateway, small_bundles, damaged
 ):
     old = pack(make_folder(tmp_path / "old", OLD), repository)
@@ -87,7 +87,7 @@ def test_a_damaged_file_of_the_older_tree_comes_whole_and_only_that(
     assert files_in(gateway.folder / "new") == NEW
 
 
-def test_a_damaged_list_of_the_older_tree_leads_to_the_whole_recipe(tmp_path, repository, gateway):
+def test_corrupt_file_list_of_the_old_tree_falls_back_to_the_full_recipe(tmp_path, repository, gateway):
     old = pack(make_folder(tmp_path / "old", OLD), repository)
     new = pack(make_folder(tmp_path / "new", NEW), repository, [old])
     gateway.install(old, "old")
@@ -109,7 +109,7 @@ def test_a_file_larger_than_a_base_is_patched_chunk_by_chunk(tmp_path, repositor
     assert files_in(gateway.folder / "new") == changed
 
 
-def test_small_files_share_pieces_and_large_ones_are_cut(tmp_path, repository, gateway):
+def test_small_files_share_pieces_and_large_files_are_split(tmp_path, repository, gateway):
     files = {f"maps/{number}.yaml": noise(number, 100) for number in range(300)} | {"z": noise(0, 2_500_000)}
     content = pack(make_folder(tmp_path / "new", files), repository)
     fetched = gateway.fetch(content)
@@ -117,18 +117,18 @@ def test_small_files_share_pieces_and_large_ones_are_cut(tmp_path, repository, g
     assert max(piece.size_bytes for piece in fetched) == 1 << 20
     assert set(fetched) == set(all_pieces(content, FolderSource(repository)))
     assert {piece.path for piece in fetched} == set(files_in(repository))
-    in_blocks = 300 * 4096 + 2_500_000  # the store's 256 folders and the names come on top
+    in_blocks = 300 * 4096 + 2_500_000  # plus the store's 256 directories and the directory entries
     assert 0 < room_needed(content, gateway.store, gateway.source) - in_blocks < 256 * 4096
 
 
-def test_versions_share_the_pieces_of_what_did_not_change(tmp_path, repository, small_bundles):
+def test_versions_share_the_pieces_of_unchanged_files(tmp_path, repository, small_bundles):
     files = {f"lib/{number}.py": noise(number, 2000) for number in range(100)}
     first = pack(make_folder(tmp_path / "first", files), repository)
     assert pack(make_folder(tmp_path / "same", dict(reversed(files.items()))), tmp_path / "other") == first
     second = pack(make_folder(tmp_path / "second", files | {"lib/0a.py": noise(200, 900)}), repository)
-    before, after = (set(all_pieces(one, FolderSource(repository))) for one in (first, second))
+    before, after = (set(all_pieces(content, FolderSource(repository))) for content in (first, second))
     assert len(before) > 15
-    assert len(after - before) <= 4  # recipe, list of files, and one bundle that may be cut in two
+    assert len(after - before) <= 4  # the recipe, the file list, and one bundle that may be split in two
 
 
 NAMES = st.sampled_from(["a", "b/a", "b/c-1.0/a", "b/c-1.1/a", "bin/a", "bin/b", "d e"])
@@ -137,7 +137,7 @@ BYTES = st.builds(noise, st.integers(0, 2), st.sampled_from([0, 1, 500, 32_000, 
 
 @settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(st.dictionaries(NAMES, BYTES, max_size=5), min_size=2, max_size=3))
-def test_any_tree_follows_any_other(tmp_path_factory, small_bundles, versions):
+def test_any_tree_can_be_updated_to_any_other(tmp_path_factory, small_bundles, versions):
     work = tmp_path_factory.mktemp("versions")
     gateway, packed = Gateway(work / "gateway", work / "repository"), []
     for number, files in enumerate(versions):
@@ -147,10 +147,10 @@ def test_any_tree_follows_any_other(tmp_path_factory, small_bundles, versions):
 
 
 def test_a_configuration_needs_the_gateways_own_piece(gateway):
-    own, common = Piece.of(b"own"), Piece.of(b"common")
-    manifest = Manifest(kind="configuration", name="site", version="1", configurations={"pump-1": own})
-    assert needed_pieces(manifest, "pump-1", gateway.store, gateway.source) == (own,)
-    with pytest.raises(UpdateRefused, match="configuration site 1 has nothing for the gateway pump-2"):
+    specific, common = Piece.of(b"own"), Piece.of(b"common")
+    manifest = Manifest(kind="configuration", name="site", version="1", configurations={"pump-1": specific})
+    assert needed_pieces(manifest, "pump-1", gateway.store, gateway.source) == (specific,)
+    with pytest.raises(UpdateRefused, match="configuration site 1 does not include the gateway pump-2"):
         needed_pieces(manifest, "pump-2", gateway.store, gateway.source)
     assert needed_pieces(
         replace(manifest, configuration=common), "pump-2", gateway.store, gateway.source

@@ -1,4 +1,4 @@
-"""Trees, recipes and pieces that are wrong are refused by name, and nothing is written."""
+"""Invalid trees, recipes and pieces are rejected with a reason, and nothing is written."""
 
 import hashlib
 import os
@@ -31,7 +31,9 @@ def file(path, size_bytes=5):
 
 
 def unpack_handmade(tmp_path, entries, frame=None, output=None):
-    """As a packer with a bug would write it: the hashes of pieces are right, and nothing else is checked."""
+    """Pack and unpack `entries` as a buggy packer would: the piece hashes are correct, but nothing else is
+    checked.
+    """
     repository = tmp_path / "repository"
     listing = msgspec.json.encode(entries)
     pieces = (write_piece(repository, frame or zstandard.compress(DATA)),)
@@ -46,7 +48,7 @@ def unpack_handmade(tmp_path, entries, frame=None, output=None):
     return unpack(content, FileStore(tmp_path / "store"), FolderSource(repository))
 
 
-def test_the_handmade_recipe_is_sound(tmp_path):
+def test_handmade_recipe_is_valid(tmp_path):
     assert unpack_handmade(tmp_path, [file("a")]) == Tree([file("a")])
 
 
@@ -60,7 +62,7 @@ def test_the_handmade_recipe_is_sound(tmp_path):
         ([file("a\x1b[2J")], r"'a\\x1b\[2J': found a name with control characters"),
         ([file("a" * 256)], "a name that is too long"),
         ([file("a/" * 64 + "a")], "a path that is too long"),
-        ([file("a"), file("a")], "'a': found this path twice"),
+        ([file("a"), file("a")], "'a': found a duplicate path"),
         ([file("a"), file("a/b")], "'a/b': found a path through the file 'a'"),
         ([Entry("a", link="b"), file("a.py"), file("a/c/d")], "'a/c/d': found a path through the link 'a'"),
         ([Entry("a", link="/usr/bin/python3.11"), file("a/b")], "through the link"),
@@ -74,7 +76,7 @@ def test_the_handmade_recipe_is_sound(tmp_path):
         ([file(name, 1 << 30) for name in "abcde"], "bytes of files, expected at most"),
     ],
 )
-def test_a_tree_that_would_write_elsewhere_or_too_much_is_refused(tmp_path, entries, words):
+def test_tree_that_escapes_its_folder_or_is_too_large_is_rejected(tmp_path, entries, words):
     with pytest.raises(UpdateRefused, match=words):
         unpack_handmade(tmp_path, entries)
     assert [path.name for path in tmp_path.iterdir()] == ["repository"]
@@ -89,10 +91,13 @@ def test_a_tree_that_would_write_elsewhere_or_too_much_is_refused(tmp_path, entr
         (lambda path: path.symlink_to("../other"), "'odd': found a link to '../other'"),
         (lambda path: (path.touch(), os.truncate(path, (1 << 30) + 1)), "'odd': found 1,073,741,825 bytes"),
         (lambda path: path.with_name(os.fsdecode(b"gr\xf6\xdfe")).touch(), "not in UTF-8"),
-        (lambda path: [path.with_name(name).touch() for name in "abcd"], "more than 3 files"),
+        (
+            lambda path: [path.with_name(name).touch() for name in "abcd"],
+            "too many files, expected at most 3",
+        ),
     ],
 )
-def test_a_folder_that_is_no_tree_is_not_packed(tmp_path, monkeypatch, make, words):
+def test_folder_with_invalid_entries_is_not_packed(tmp_path, monkeypatch, make, words):
     monkeypatch.setattr(trees, "FILES_MAX", 3)
     make(make_folder(tmp_path / "folder", {}) / "odd")
     with pytest.raises(UpdateRefused, match=f"folder: .*{words}"):
@@ -116,7 +121,7 @@ def zeros(size_bytes, *, states_size):
 
 
 @pytest.mark.parametrize("states_size", [True, False])
-def test_a_piece_that_unpacks_to_more_than_its_recipe_says_takes_no_memory(tmp_path, states_size):
+def test_decompression_bomb_is_rejected_without_using_memory(tmp_path, states_size):
     frame = zeros(64 << 20, states_size=states_size)
     tracemalloc.start()
     try:
@@ -130,48 +135,50 @@ def test_a_piece_that_unpacks_to_more_than_its_recipe_says_takes_no_memory(tmp_p
 @pytest.mark.parametrize(
     ("frame", "output", "words"),
     [
-        (b"no zstd at all", None, "cannot be unpacked"),
-        (zstandard.compress(b"HELLO"), None, "a: found other bytes after writing"),
-        (zstandard.compress(b"hell"), None, "a: found other bytes after writing"),
-        (None, Extent((1,), 0, 5), "a recipe names bytes that the tree"),
-        (None, Extent((0,), 1, 5), "a recipe names bytes that the tree"),
-        (None, Extent((), 0, 0), "a: found it in no recipe"),
+        (b"no zstd at all", None, "cannot unpack"),
+        (zstandard.compress(b"HELLO"), None, "a: found different content after writing"),
+        (zstandard.compress(b"hell"), None, "a: found different content after writing"),
+        (None, Extent((1,), 0, 5), "a recipe refers to bytes outside the tree"),
+        (None, Extent((0,), 1, 5), "a recipe refers to bytes outside the tree"),
+        (None, Extent((), 0, 0), "a: found no recipe that contains this file"),
     ],
 )
-def test_a_recipe_that_does_not_make_its_tree_leaves_the_store_empty(tmp_path, frame, output, words):
+def test_recipe_that_does_not_produce_its_tree_leaves_the_store_empty(tmp_path, frame, output, words):
     with pytest.raises(UpdateRefused, match=words):
         unpack_handmade(tmp_path, [file("a")], frame, output)
     assert not files_in(tmp_path / "store")
 
 
-def test_each_piece_is_checked_and_is_asked_for_again(tmp_path):
+def test_each_piece_is_verified_and_requested_again_if_corrupt(tmp_path):
     repository, store = tmp_path / "repository", FileStore(tmp_path / "store")
     source = FolderSource(repository)
     content = pack(make_folder(tmp_path / "folder", {"a": noise(1, 1000)}), repository)
     for piece in all_pieces(content, source):
         path = repository / piece.path
-        sound = path.read_bytes()
-        for data, words in (
-            (sound[::-1], "is altered"),
-            (sound[:-1], "cut short"),
-            (sound + b"0", "more than"),
+        original = path.read_bytes()
+        for data, message in (
+            (original[::-1], "was altered"),
+            (original[:-1], "truncated"),
+            (original + b"0", "more than"),
         ):
             path.write_bytes(data)
-            with pytest.raises(UpdateRefused, match=f"{piece.path}.* {words}"):
+            with pytest.raises(UpdateRefused, match=f"{piece.path}.* {message}"):
                 unpack(content, store, source)
             assert piece in needed_pieces(manifest_of(content), "pump-1", store, source)
         path.unlink()
         with pytest.raises(NotPublished):
             unpack(content, store, source)
-        path.write_bytes(sound)
+        path.write_bytes(original)
         assert not files_in(store.path)
 
 
-def test_a_list_of_files_must_be_the_one_that_the_manifest_names(tmp_path):
+def test_file_list_must_match_the_manifest(tmp_path):
     repository = tmp_path / "repository"
-    one, other = (pack(make_folder(tmp_path / name, {name: DATA}), repository) for name in "ab")
-    mixed = msgspec.structs.replace(one, recipe=other.recipe)
-    with pytest.raises(UpdateRefused, match=f"found the tree {other.tree[:12]} .* expected {one.tree[:12]}"):
+    first, other = (pack(make_folder(tmp_path / name, {name: DATA}), repository) for name in "ab")
+    mixed = msgspec.structs.replace(first, recipe=other.recipe)
+    with pytest.raises(
+        UpdateRefused, match=f"found the tree {other.tree[:12]} .* expected {first.tree[:12]}"
+    ):
         unpack(mixed, FileStore(tmp_path / "store"), FolderSource(repository))
 
 
@@ -182,7 +189,7 @@ PATHS = st.lists(st.sampled_from(["a", "b", "..", ".", ""]), min_size=1, max_siz
     st.binary(max_size=40)
     | st.lists(st.builds(Entry, PATHS, link=PATHS), max_size=3).map(msgspec.json.encode)
 )
-def test_any_bytes_are_a_tree_that_stays_inside_or_are_refused(listing):
+def test_any_listing_is_rejected_or_stays_inside_its_folder(listing):
     try:
         tree = Tree.from_listing(listing)
     except UpdateRefused:

@@ -1,4 +1,4 @@
-"""The store: files are shared, stay as they were signed, and go when nothing needs them."""
+"""The file store: files are deduplicated, match their signed content, and are removed when unused."""
 
 import contextlib
 import errno
@@ -39,7 +39,7 @@ def new(tmp_path, gateway, old):
     return pack(make_folder(tmp_path / "new", NEW), gateway.repository, [old])
 
 
-def test_releases_share_equal_files_and_only_the_owner_writes_whatever_the_umask(gateway, new):
+def test_releases_share_files_that_only_the_owner_can_write_with_any_umask(gateway, new):
     umask = os.umask(0o070)
     try:
         gateway.install(new, "new")
@@ -52,7 +52,7 @@ def test_releases_share_equal_files_and_only_the_owner_writes_whatever_the_umask
         assert stat.S_IMODE(path.stat().st_mode) == (0o755 if is_executable else 0o644), path
 
 
-def test_adopting_links_what_only_the_owner_can_write_and_copies_the_rest(tmp_path, gateway):
+def test_adopt_links_owner_writable_files_and_copies_the_rest(tmp_path, gateway):
     folder = make_folder(tmp_path / "old", OLD)
     (folder / "own").chmod(0o666)
     gateway.store.link(gateway.store.adopt(folder), tmp_path / "linked")
@@ -61,7 +61,7 @@ def test_adopting_links_what_only_the_owner_can_write_and_copies_the_rest(tmp_pa
     assert files_in(tmp_path / "linked") == OLD
 
 
-def test_a_tree_is_named_only_after_its_files_are_synced_with_few_calls(gateway, new, monkeypatch):
+def test_tree_is_recorded_only_after_its_files_are_synced_in_few_calls(gateway, new, monkeypatch):
     at_syncs = []
     monkeypatch.setattr(stores, "sync_file_system", lambda _: at_syncs.append(files_in(gateway.folder)))
     gateway.install(new, "new")
@@ -72,7 +72,7 @@ def test_a_tree_is_named_only_after_its_files_are_synced_with_few_calls(gateway,
 
 
 @pytest.mark.parametrize("call", ["link", "replace", "rename", "chmod", "mkdir"])
-def test_an_end_at_any_step_is_mended_by_the_next_try(tmp_path, gateway, new, monkeypatch, call):
+def test_crash_at_any_step_is_repaired_by_the_next_attempt(tmp_path, gateway, new, monkeypatch, call):
     real, images = getattr(os, call), []
     gateway.fetch(new)
 
@@ -95,7 +95,7 @@ def test_an_end_at_any_step_is_mended_by_the_next_try(tmp_path, gateway, new, mo
         assert {path.name for path in after.folder.iterdir()} == {"inbox", "store", "old", "new"}
 
 
-def test_a_sync_that_finds_the_disk_full_changes_nothing(gateway, new, monkeypatch):
+def test_full_disk_during_sync_changes_nothing(gateway, new, monkeypatch):
     def full(folder):
         raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -112,14 +112,17 @@ def test_a_sync_that_finds_the_disk_full_changes_nothing(gateway, new, monkeypat
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (lambda folder: (folder / "own").write_bytes(bytes(9000)), "own has other bytes on the disk"),
+        (lambda folder: (folder / "own").write_bytes(bytes(9000)), "own has different content on disk"),
         (lambda folder: (folder / "own").unlink(), "own is missing"),
         (lambda folder: (folder / "own").chmod(0o666), "own has the mode -rw-rw-rw-, expected -rw-r--r--"),
-        (lambda folder: (folder / "extra.pth").touch(), "'extra.pth' does not belong there"),
-        (lambda folder: (folder / "bin/run").replace(folder / "bin/python"), r"no link to .* \(and 1 more\)"),
+        (lambda folder: (folder / "extra.pth").touch(), "'extra.pth' is an unexpected file"),
+        (
+            lambda folder: (folder / "bin/run").replace(folder / "bin/python"),
+            r"not a symlink to .* \(and 1 more\)",
+        ),
     ],
 )
-def test_what_is_not_as_signed_is_noticed_and_mended_at_the_next_try(gateway, old, spoil, words):
+def test_modified_folder_is_detected_and_repaired_by_the_next_attempt(gateway, old, spoil, words):
     spoil(gateway.folder / "old")
     with pytest.raises(UpdateRefused, match=words):
         gateway.store.verify(gateway.store.tree(old.tree), gateway.folder / "old")
@@ -127,19 +130,20 @@ def test_what_is_not_as_signed_is_noticed_and_mended_at_the_next_try(gateway, ol
     assert files_in(gateway.folder / "again") == OLD
 
 
-def test_a_reader_learns_of_damage_that_the_writer_found(gateway, old):
+def test_reader_sees_corruption_that_the_writer_detected(gateway, old):
     reader = gateway.store
     assert needed_pieces(manifest_of(old), "pump-1", reader, gateway.source) == ()
     path = gateway.folder / "old/own"
     times = path.stat()
     path.write_bytes(bytes(9000))
-    os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))  # as a failing card does it
+    # like a failing SD card, which leaves the timestamps unchanged
+    os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))
     with pytest.raises(NotPublished):
         unpack(old, gateway.store, gateway.source)
     assert needed_pieces(manifest_of(old), "pump-1", reader, gateway.source) == (old.recipe,)
 
 
-def test_unused_files_go_and_those_to_keep_never(gateway, old, new):
+def test_collect_removes_unused_files_and_never_retained_ones(gateway, old, new):
     gateway.install(new, "new")
     shutil.rmtree(gateway.folder / "new")
     gateway.store.collect({new.tree})
@@ -154,16 +158,16 @@ def test_unused_files_go_and_those_to_keep_never(gateway, old, new):
     assert not files_in(gateway.store.path)
 
 
-def test_a_folder_that_is_there_is_not_written_into(gateway, old):
-    taken = make_folder(gateway.folder / "taken", {"bin": "../elsewhere"})
-    with pytest.raises(UpdateRefused, match="taken cannot be written"):
-        gateway.store.link(gateway.store.tree(old.tree), taken)
-    assert files_in(taken) == {"bin": "../elsewhere"}
+def test_existing_folder_is_not_written_into(gateway, old):
+    existing = make_folder(gateway.folder / "taken", {"bin": "../elsewhere"})
+    with pytest.raises(UpdateRefused, match="cannot write .*taken"):
+        gateway.store.link(gateway.store.tree(old.tree), existing)
+    assert files_in(existing) == {"bin": "../elsewhere"}
 
 
 @contextlib.contextmanager
 def disk(folder: Path):
-    """A real ext4 of 8 MB in a file. Yields the file and where it is mounted."""
+    """Mount an 8 MB ext4 image. Yield the image file and the mount point."""
     image, mounted = folder / "disk.img", folder / "disk"
     mounted.mkdir()
     if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
@@ -177,7 +181,7 @@ def disk(folder: Path):
 
 
 @pytest.mark.long
-def test_what_a_real_disk_keeps_wrongly_is_noticed_although_the_cache_has_it_right(tmp_path, gateway, old):
+def test_corruption_on_a_real_disk_is_detected_despite_the_page_cache(tmp_path, gateway, old):
     with disk(tmp_path) as (image, mounted):
         store, source = FileStore(mounted / "store"), FolderSource(gateway.repository)
         tree = unpack(old, store, source)
@@ -186,7 +190,7 @@ def test_what_a_real_disk_keeps_wrongly_is_noticed_although_the_cache_has_it_rig
             file.seek(file.read().index(OLD["own"][:100]))
             file.write(b"wrong")
         assert files_in(mounted / "release") == OLD
-        with pytest.raises(UpdateRefused, match="own has other bytes on the disk"):
+        with pytest.raises(UpdateRefused, match="own has different content on disk"):
             store.verify(tree, mounted / "release")
         store.link(unpack(old, store, source), mounted / "again")
         store.verify(tree, mounted / "again")
@@ -195,7 +199,7 @@ def test_what_a_real_disk_keeps_wrongly_is_noticed_although_the_cache_has_it_rig
 
 
 @pytest.mark.long
-def test_a_real_disk_that_is_full_changes_nothing_and_the_estimate_is_enough(tmp_path, gateway, old):
+def test_full_real_disk_changes_nothing_and_the_space_estimate_suffices(tmp_path, gateway, old):
     files = OLD | {f"lib/{number}/a": noise(number, 40_000) for number in range(50)}
     large = pack(make_folder(tmp_path / "large", files), gateway.repository, [old])
     with disk(tmp_path) as (_, mounted):

@@ -1,4 +1,4 @@
-"""Folders for tests, and a gateway that fetches as the agent does."""
+"""Test folders, and a gateway that downloads pieces as the agent does."""
 
 import random
 from pathlib import Path
@@ -14,7 +14,10 @@ def noise(seed, size):
 
 
 def make_folder(folder, files):
-    """Bytes are a file, text is a link. Files in `bin/` are executable."""
+    """Create `folder` with `files`: a bytes value is a file's content, and a str value is a symlink's target.
+
+    Files in `bin/` are executable.
+    """
     folder.mkdir(parents=True)
     for name, data in files.items():
         path = folder / name
@@ -52,7 +55,7 @@ class Gateway:
         return FileStore(self.folder / "store")
 
     def fetch(self, content):
-        """The pieces that had to be fetched."""
+        """Copy the missing pieces of `content` into the inbox, and return them."""
         fetched = []
         while True:
             needed = needed_pieces(manifest_of(content), "pump-1", self.store, self.source)
@@ -65,7 +68,10 @@ class Gateway:
             fetched += missing
 
     def install(self, content, name):
-        """The bytes that had to be fetched. The inbox is empty afterwards."""
+        """Install `content` as `name` and return the number of bytes downloaded.
+
+        The inbox is empty afterwards.
+        """
         fetched = self.fetch(content)
         tree = unpack(content, self.store, self.source)
         self.store.link(tree, self.folder / name)

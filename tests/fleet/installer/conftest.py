@@ -11,7 +11,10 @@ from tests.fleet.installer.simulation import SimulatedSite
 
 @pytest.fixture
 def no_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They would wait for all that other tests write. `power_cuts` tells what a missing one costs."""
+    """Disable syncs, which would wait for the writes of all other tests.
+
+    `power_cuts` simulates the effect of a missing sync.
+    """
     for module, name in ((os, "fsync"), (os, "fdatasync"), (store, "sync_file_system")):
         monkeypatch.setattr(module, name, lambda _: None)
 

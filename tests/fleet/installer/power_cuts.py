@@ -1,4 +1,6 @@
-"""Watches the changes to a real folder: what a power cut before each would leave, or one of them fails."""
+"""Intercept changes to a real folder, to simulate a power cut before each change or to make one
+of them fail.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +16,10 @@ from unittest import mock
 
 from gateway.fleet.content import store
 
-Entry = tuple[int, bytes]  # mode, and the content or the target of a link
-Image = dict[str, Entry]  # a folder with all below it, by whole paths
+Entry = tuple[int, bytes]  # the mode, and the file's content or the symlink's target
+Image = dict[str, Entry]  # snapshot of a directory tree, keyed by full path
 
-# The functions of `os` that change something, each with the place of the argument that says where.
+# The `os` functions that modify the file system, each with the index of its path or file descriptor argument.
 _CHANGES = {
     "replace": 1, "rename": 1, "link": 1, "symlink": 1, "unlink": 0, "mkdir": 0, "rmdir": 0,
     "pwrite": 0, "fsync": 0, "fdatasync": 0,
@@ -25,15 +27,17 @@ _CHANGES = {
 
 
 def image_of(top: Path) -> Image:
-    places = (f"{place}/{name}" for place, folders, files in os.walk(top) for name in (*folders, *files))
-    return {place: _entry_at(Path(place)) for place in places}
+    paths = (
+        f"{directory}/{name}" for directory, folders, files in os.walk(top) for name in (*folders, *files)
+    )
+    return {path: _entry_at(Path(path)) for path in paths}
 
 
 def restore(top: Path, image: Image) -> None:
     shutil.rmtree(top)
     top.mkdir()
-    for place, (mode, data) in sorted(image.items()):
-        path = Path(place)
+    for location, (mode, data) in sorted(image.items()):
+        path = Path(location)
         if stat.S_ISLNK(mode):
             path.symlink_to(data.decode())
         elif stat.S_ISDIR(mode):
@@ -48,8 +52,9 @@ class WatchedDisk:
 
     def __init__(self, top: Path, before: Callable[[str], None]) -> None:
         self._top, self._before = top, before
-        self._unsynced: set[int] = set()  # inodes of files
-        self._names: list[tuple[Path, Entry | None]] = []  # not synced, each with what it named before
+        self._unsynced: set[int] = set()  # inodes of files with unsynced writes
+        # unsynced directory entries, each with its previous content
+        self._names: list[tuple[Path, Entry | None]] = []
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -60,16 +65,24 @@ class WatchedDisk:
             yield
 
     def after_power_cut(self) -> Iterator[Image]:
-        """With all that was not synced, without its contents, and without its names too."""
+        """Yield the three states that a power cut now could leave.
+
+        Unsynced data survives in the first. The second loses unsynced file contents, and the third also loses
+        unsynced directory entries.
+        """
         image = image_of(self._top)
         yield image
         image = {
-            place: (mode, b"" if self._unsynced and os.lstat(place).st_ino in self._unsynced else data)
-            for place, (mode, data) in image.items()
+            location: (mode, b"" if self._unsynced and os.lstat(location).st_ino in self._unsynced else data)
+            for location, (mode, data) in image.items()
         }
         yield dict(image)
         for path, before in reversed(self._names):
-            image = {place: one for place, one in image.items() if not f"{place}/".startswith(f"{path}/")}
+            image = {
+                location: entry
+                for location, entry in image.items()
+                if not f"{location}/".startswith(f"{path}/")
+            }
             if before is not None and str(path.parent) in image:
                 image[str(path)] = before
         yield image
@@ -90,7 +103,7 @@ class WatchedDisk:
         if name == "pwrite":
             self._unsynced.add(os.fstat(first).st_ino)
         elif "sync" in name:
-            self._names = [one for one in self._names if one[0].parent != path]
+            self._names = [change for change in self._names if change[0].parent != path]
             self._unsynced.discard(os.fstat(first).st_ino)
         elif name in {"replace", "rename", "unlink"}:
             self._names.append((path, _entry_at(path) if os.path.lexists(path) else None))
@@ -102,7 +115,9 @@ class WatchedDisk:
 
 
 class FailingWrite:
-    """For `WatchedDisk`: the n-th write or sync of a folder fails, which is before or after a rename."""
+    """A `WatchedDisk` callback that fails the n-th write or fsync, so that the error comes before or after a
+    rename.
+    """
 
     def __init__(self, at: int) -> None:
         self._at = at
@@ -122,7 +137,7 @@ def _entry_at(path: Path) -> Entry:
     return mode, b"" if stat.S_ISDIR(mode) else path.read_bytes()
 
 
-def _path_of(place: Any, folder: int | None) -> Path:
-    if isinstance(place, int):
-        return Path(f"/proc/self/fd/{place}").readlink()
-    return Path(place) if folder is None else _path_of(folder, None) / place
+def _path_of(target: Any, folder: int | None) -> Path:
+    if isinstance(target, int):
+        return Path(f"/proc/self/fd/{target}").readlink()
+    return Path(target) if folder is None else _path_of(folder, None) / target

@@ -1,4 +1,4 @@
-"""The real installer, repository, store and files, with a gateway and a time that are simulated."""
+"""The real installer, repository, store and files, with a simulated gateway and clock."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ NOW_MS = 1_799_150_400_000  # Tuesday, 2027-01-05 12:00 UTC
 START_S = 5
 BOARD_S = 20
 MINUTE = Policy(watch_s=60)
-NO_SUCH_REGISTER = 999  # a tag there is bad
+NO_SUCH_REGISTER = 999  # a tag at this register has bad quality
 
 
 def configuration(**changes: Any) -> str:
-    """gateway.yaml; a section that is None is left out."""
+    """Return the text of gateway.yaml. A section that is set to None is omitted."""
     sections = {
         "version": 1,
         "gateway": {"name": "gw", "time_zone": "Europe/Berlin"},
@@ -50,7 +50,7 @@ def configuration(**changes: Any) -> str:
         "uplinks": {"broker": {"kind": "mqtt", "url": "mqtt://127.0.0.1"}},
         "publish": [{"uplink": "broker", "topic": "plant/{device}"}],
     } | changes
-    return json.dumps({name: one for name, one in sections.items() if one is not None}, indent=1)
+    return json.dumps({name: section for name, section in sections.items() if section is not None}, indent=1)
 
 
 def device(**registers: int) -> dict[str, Any]:
@@ -58,16 +58,19 @@ def device(**registers: int) -> dict[str, Any]:
     return {"link": "hall", "unit": 1, "tags": tags}
 
 
-_KNOWN: dict[object, Any] = {}  # what was made of files during this test: power cuts repeat it often
+# results by file contents, cached per test because power cut tests repeat the same checks
+_KNOWN: dict[object, Any] = {}
 
 
 def _content_of(folder: Path) -> frozenset[tuple[Path, bytes]]:
-    paths = (Path(place, name) for place, _, names in os.walk(folder, followlinks=True) for name in names)
+    paths = (
+        Path(directory, name) for directory, _, names in os.walk(folder, followlinks=True) for name in names
+    )
     return frozenset((path.relative_to(folder), path.read_bytes()) for path in paths if path.exists())
 
 
 class VirtualTime:
-    """A `Clock`. `events` happen when their time has come."""
+    """A virtual `Clock` that runs the callbacks in `events` when they are due."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
@@ -86,15 +89,15 @@ class VirtualTime:
     def sleep(self, seconds: float) -> None:
         self.now_s += seconds
         assert self.now_s < 300_000, "the installer does not end"
-        for due in [one for one in self.events if one[0] <= self.now_s]:
+        for due in [event for event in self.events if event[0] <= self.now_s]:
             self.events.remove(due)
             due[1]()
 
 
 class SimulatedGateway:
-    """In the place of `RunningGateway`. It reads the real configuration, and is started by the real launcher.
+    """A stand-in for `RunningGateway` that reads the real configuration and is started by the real launcher.
 
-    A release does what its version says: one with `crashes`, `hangs` or `silent` in it.
+    A release misbehaves if its version contains `crashes`, `hangs` or `silent`.
     """
 
     restart_command = ("systemctl",)
@@ -103,9 +106,9 @@ class SimulatedGateway:
         self._locations, self._time = locations, time
         self.starts = self.reloads = 0
         self.release: str | None = None
-        self.loaded: list[str] = []  # each configuration that it has taken over
+        self.loaded: list[str] = []  # version of each configuration that it has applied
         self.is_broker_up = self.are_devices_up = True
-        self.is_deaf = False  # to reloads and restarts
+        self.is_deaf = False  # if true, reloads and restarts are ignored
         self.cluster_trouble: str | None = None
         self.board = FirmwareState(version="1.0.0")
         self._site: Any = None
@@ -142,9 +145,9 @@ class SimulatedGateway:
         return "" if self.release is None else Releases(self._locations).describe(self.release).version
 
     def _load(self) -> None:
-        home = self._locations.configuration
-        if (content := _content_of(home)) not in _KNOWN:
-            _KNOWN[content] = check(home, kinds(state=self._locations.state)).site
+        config_dir = self._locations.configuration
+        if (content := _content_of(config_dir)) not in _KNOWN:
+            _KNOWN[content] = check(config_dir, kinds(state=self._locations.state)).site
         site = _KNOWN[content]
         self._site, self._version = site or self._site, self.version
         self.loaded.append("faults" if site is None else site.version)
@@ -152,8 +155,12 @@ class SimulatedGateway:
     def look(self, _probing: Probing = Probing.NONE) -> GatewaySnapshot:
         site, age_s = self._site, self._time.now_s - self._started_s
         if site is None or age_s < 0 or "hangs" in self._version:
-            raise NoAnswer("the gateway does not run")
-        tags = {f"{one.name}/{name}": tag for one in site.devices.values() for name, tag in one.tags.items()}
+            raise NoAnswer("the gateway is not running")
+        tags = {
+            f"{device.name}/{name}": tag
+            for device in site.devices.values()
+            for name, tag in device.tags.items()
+        }
         good = {name for name, tag in tags.items() if str(NO_SUCH_REGISTER) not in repr(tag.model.at)}
         is_sending = self.is_broker_up and bool(site.publish) and "silent" not in self._version
         uplink = UplinkSnapshot(
@@ -177,7 +184,10 @@ class SimulatedGateway:
         return self.board
 
     def send_firmware(self, device: str, version: str) -> None:
-        """An image whose version begins with 6 fails its trial on the board."""
+        """Simulate a firmware upload.
+
+        An image whose version starts with 6 fails its probation on the board.
+        """
         [image] = (self._locations.firmware / device).iterdir()
         assert version.encode() in image.read_bytes()
         failed = FirmwareState(version=self.board.version, fault=f"version {version} was not healthy")
@@ -194,25 +204,26 @@ class _SimulatedReleases(Releases):
 
 
 class _CheckerHere(Checker):
-    """Saves the start of a process."""
+    """A `Checker` that runs in the test process, to avoid starting a subprocess."""
 
-    def _ask(self, python: Path, question: Question, secrets: Path) -> CheckResult:
-        assert python.is_symlink()  # to the system's, which need not be the one of the tests
+    def _ask(self, python: Path, request: Question, secrets: Path) -> CheckResult:
+        # to the system's Python, which may differ from the one that runs the tests
+        assert python.is_symlink()
         with mock.patch.dict(os.environ, CREDENTIALS_DIRECTORY=str(secrets)):
             key = (
-                _content_of(Path(question.configuration).parent),
+                _content_of(Path(request.configuration).parent),
                 _content_of(secrets),
-                question.images,
-                bool(question.maps),
+                request.images,
+                bool(request.maps),
             )
-            checked = _KNOWN.get(key) or msgspec.structs.replace(answer(question), release="1.4.0")
-        if not checked.errors:  # those name the folder of this very check
+            checked = _KNOWN.get(key) or msgspec.structs.replace(answer(request), release="1.4.0")
+        if not checked.errors:  # errors contain the directory of this check, so they cannot be cached
             _KNOWN[key] = checked
         return checked
 
 
 class SimulatedSite(JoinedSite):
-    """Its gateway has run for a while. All that it writes is below `top`."""
+    """A site whose gateway has been running for a while. All its files are below `top`."""
 
     def __init__(self, folder: Path, files: Files | None = None, **joining: Any) -> None:
         _KNOWN.clear()
@@ -229,20 +240,20 @@ class SimulatedSite(JoinedSite):
         self.boot()
 
     def boot(self) -> None:
-        """With a new gateway and a new time."""
+        """Simulate a reboot, with a new gateway and a new clock."""
         self.time = VirtualTime()
         self.gateway = SimulatedGateway(self.locations, self.time)
         self.gateway.restart()
         self.time.sleep(100)
 
     def write(self, files: Files) -> None:
-        """By hand."""
+        """Write configuration files, as a manual edit would."""
         for name, data in files.items():
             (self.home / name).parent.mkdir(parents=True, exist_ok=True)
             (self.home / name).write_bytes(data.encode() if isinstance(data, str) else data)
 
     def files(self) -> dict[str, bytes | str]:
-        """Of the configuration; of a link its target."""
+        """Return the content of each configuration file, or the target if it is a symlink."""
         paths = (path for path in self.home.rglob("*") if path.is_symlink() or path.is_file())
         return {
             str(path.relative_to(self.home)): str(path.readlink()) if path.is_symlink() else path.read_bytes()
@@ -253,7 +264,7 @@ class SimulatedSite(JoinedSite):
         return write_release(self.work / f"release-{version}", version, **more)
 
     def install_package(self, **more: Any) -> None:
-        """Release 1, as the Debian package brings it."""
+        """Install release 1 as the Debian package does."""
         write_release(self.locations.programs / f"lib/python{SERIES}/site-packages", "1", **more)
         Releases(self.locations).begin()
         self.boot()
@@ -275,7 +286,7 @@ class SimulatedSite(JoinedSite):
         return self.update(number)
 
     def configure(self, files: Files | None = None, policy: Policy = MINUTE, **changes: Any) -> Update:
-        """Install a configuration with these sections, and further files."""
+        """Install a configuration with the sections in `changes` and the additional `files`."""
         version = str(len(list((self.repository.folder / "targets").rglob("*.json"))))
         files = {"gateway.yaml": configuration(**changes), **(files or {})}
         return self.install("configuration", "plant", version, files, policy)

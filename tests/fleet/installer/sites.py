@@ -1,4 +1,4 @@
-"""A gateway's folders that have joined a signed repository, and what an agent would do there."""
+"""The folders of a gateway that has joined a signed repository, with helpers that act as its agent."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ template:
 
 
 class JoinedSite:
-    """`gw` of the group `plants`."""
+    """The gateway `gw` in the group `plants`."""
 
     def __init__(
         self, locations: Locations, repository: SignedRepository, *, url: str = "https://fleet.example"
@@ -44,7 +44,7 @@ class JoinedSite:
     def offer(
         self, kind: Kind, name: str, version: str, files: Path | Files, policy: Policy, **fields: Any
     ) -> int:
-        """Publish it, fetch it, and ask for it. The number of its roll-out."""
+        """Publish and download an update, and request its installation. Return the roll-out number."""
         rollout = self.repository.roll_out(kind, name, version, files, policy=policy, **fields)
         self.fetch()
         self.ask("install", rollout.number)
@@ -68,11 +68,11 @@ class JoinedSite:
         )
 
     def update(self, rollout: int) -> Update:
-        [found] = [one for one in self.status().updates if one.rollout == rollout]
-        return found
+        [update] = [entry for entry in self.status().updates if entry.rollout == rollout]
+        return update
 
     def installed(self) -> list[str]:
-        return sorted(f"{one.kind} {one.name} {one.version}" for one in self.status().installed)
+        return sorted(f"{entry.kind} {entry.name} {entry.version}" for entry in self.status().installed)
 
 
 class ImageMaker:

@@ -1,4 +1,4 @@
-"""What each kind of update does to a gateway, and what it leaves alone."""
+"""What each kind of update changes on a gateway, and what it leaves unchanged."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MORE = {"press": device(speed=1, force=2, oil=3)}
 
 
 @pytest.mark.long
-def test_a_configuration_restarts_the_gateway_only_where_a_reload_does_not_suffice(
+def test_configuration_restarts_the_gateway_only_if_a_reload_is_not_enough(
     site: SimulatedSite,
 ) -> None:
     def restarts(files: dict[str, str], **changes: object) -> bool:
@@ -47,15 +47,15 @@ def test_a_configuration_restarts_the_gateway_only_where_a_reload_does_not_suffi
 
 
 @pytest.mark.long
-def test_an_encrypted_configuration_is_opened_by_its_gateway_alone(site: SimulatedSite) -> None:
+def test_encrypted_configuration_installs_only_on_its_own_gateway(site: SimulatedSite) -> None:
     files = {"gateway.yaml": configuration(devices=MORE)}
     key = site.member.encryption_key
     other = site.install("configuration", "plant", "1", files, encrypt_for={"gw2": key})
-    assert other.reason == "configuration plant 1 has nothing for the gateway gw"
+    assert other.reason == "configuration plant 1 does not include the gateway gw"
     assert site.install("configuration", "plant", "2", files, encrypt_for={"gw": key}).phase == "kept"
 
 
-def test_changes_by_hand_are_set_aside_and_files_of_others_stay(site: SimulatedSite) -> None:
+def test_manual_changes_are_backed_up_and_unmanaged_files_stay(site: SimulatedSite) -> None:
     site.write({"own.pem": "of the site", "credentials/own": "of the site"})
     first = site.files()["gateway.yaml"]
     site.configure({"notes/a.yaml": "a", "notes/b.yaml": "b", "credentials/c": "c"}, devices=MORE)
@@ -70,28 +70,28 @@ def test_changes_by_hand_are_set_aside_and_files_of_others_stay(site: SimulatedS
     }
 
 
-def test_a_change_by_hand_during_the_trial_ends_it_and_is_not_lost(site: SimulatedSite) -> None:
+def test_manual_change_during_probation_ends_it_and_is_preserved(site: SimulatedSite) -> None:
     before, edited = site.files(), configuration(devices=MORE, scan={"slow": "9s"})
     site.time.after(20, lambda: (site.write({"gateway.yaml": edited}), site.gateway.reload()))
     update = site.configure(devices=MORE)
-    assert update.reason == "somebody changed gateway.yaml while the configuration was on trial"
+    assert update.reason == "gateway.yaml was changed while the configuration was on probation"
     assert site.files() == {**before, "gateway.yaml.by-hand-2": edited.encode()}
 
 
-def test_a_trial_in_the_console_goes_first(site: SimulatedSite) -> None:
+def test_unconfirmed_console_change_defers_the_update(site: SimulatedSite) -> None:
     console = FileSet(RealFileSystem(), configuration_change(site.locations.state))
     console.replace(site.home, {"notes.yaml": b"on trial"})
     update = site.configure(devices=MORE)
     assert (update.phase, update.reason) == (
         "retrying",
-        "a change of the configuration is on trial in the console",
+        "a configuration change in the console is pending confirmation",
     )
     console.keep()
     assert site.request("install", update.rollout).phase == "kept"
 
 
 @pytest.mark.long
-def test_a_trial_in_the_console_cannot_bring_a_failed_configuration_back(site: SimulatedSite) -> None:
+def test_unconfirmed_console_change_cannot_restore_a_failed_configuration(site: SimulatedSite) -> None:
     before, console = site.files(), FileSet(RealFileSystem(), configuration_change(site.locations.state))
     site.time.after(20, lambda: console.replace(site.home, {"gateway.yaml": b"on trial"}))
     assert site.configure(devices=BROKEN).phase == "failed"
@@ -99,14 +99,14 @@ def test_a_trial_in_the_console_cannot_bring_a_failed_configuration_back(site: S
 
 
 @pytest.mark.long
-def test_tags_that_a_driver_finds_during_the_trial_do_not_end_it(site: SimulatedSite) -> None:
-    """Like any file that the update does not name, they give the configuration another version."""
+def test_tags_discovered_during_probation_do_not_end_it(site: SimulatedSite) -> None:
+    """Discovered tags change the configuration version, like any file that is not part of the update."""
     site.time.after(20, lambda: (site.write({"more/a.yaml": "scan: {slow: 9s}"}), site.gateway.reload()))
     assert site.configure(include=["more/*.yaml"], devices=MORE).phase == "kept"
     assert len(set(site.gateway.loaded)) == 3
 
 
-def test_a_configuration_mends_a_gateway_that_does_not_start(site: SimulatedSite) -> None:
+def test_configuration_repairs_a_gateway_that_does_not_start(site: SimulatedSite) -> None:
     site.write({"gateway.yaml": "version: one"})
     site.boot()
     assert site.configure().phase == "kept"
@@ -114,7 +114,7 @@ def test_a_configuration_mends_a_gateway_that_does_not_start(site: SimulatedSite
 
 
 @pytest.mark.long
-def test_a_configuration_is_checked_with_the_files_that_it_brings_and_those_beside_it(
+def test_configuration_is_checked_with_its_own_and_neighbouring_files(
     site: SimulatedSite,
 ) -> None:
     (site.top / "password").write_text("secret")
@@ -135,15 +135,15 @@ def test_a_configuration_is_checked_with_the_files_of_the_site_in_any_folder(sit
 
 
 @pytest.mark.long
-def test_maps_of_the_fleet_come_after_the_sites_own_and_before_the_gateways(site: SimulatedSite) -> None:
-    def shown(name: str) -> str:
+def test_fleet_maps_rank_below_site_maps_and_above_built_in_maps(site: SimulatedSite) -> None:
+    def show_map(name: str) -> str:
         return CliRunner().invoke(cli, ["maps", name, "--config", str(site.home)]).output
 
     site.write({"maps/meter.yaml": MAP.format(address=11)})
     files = {"meter.yaml": MAP.format(address=12), "meters/eastron-sdm630.yaml": MAP.format(address=13)}
     assert site.install("maps", "acme", "1", files).phase == "kept"
-    assert "hr:11" in shown("meter")
-    assert "hr:13" in shown("eastron-sdm630")
+    assert "hr:11" in show_map("meter")
+    assert "hr:13" in show_map("eastron-sdm630")
     assert (site.home / "fleet-maps/acme/meter.yaml").stat().st_nlink == 2
 
 
@@ -156,12 +156,12 @@ def test_maps_for_documents_are_found_too(site: SimulatedSite) -> None:
 def test_a_backup_has_the_maps_and_an_update_replaces_them_after_a_restore(site: SimulatedSite) -> None:
     site.install("maps", "acme", "1", {"meter.yaml": MAP.format(address=1)})
     site.configure(devices=METER)
-    places, backup = ["--config", str(site.home), "--state", str(site.locations.state)], site.work / "backup"
+    options, backup = ["--config", str(site.home), "--state", str(site.locations.state)], site.work / "backup"
     (site.locations.state / "journal").mkdir()
     (site.locations.state / "journal/something").write_text("")
-    assert CliRunner().invoke(cli, ["backup", str(backup), *places]).exit_code == 0
+    assert CliRunner().invoke(cli, ["backup", str(backup), *options]).exit_code == 0
     shutil.rmtree(site.home)
-    assert CliRunner().invoke(cli, ["restore", str(backup), "--force", *places]).exit_code == 0
+    assert CliRunner().invoke(cli, ["restore", str(backup), "--force", *options]).exit_code == 0
     assert site.files()["fleet-maps/acme/meter.yaml"] == MAP.format(address=1).encode()
     site.locations.agent.mkdir(exist_ok=True)
     assert (
@@ -173,7 +173,7 @@ def test_a_backup_has_the_maps_and_an_update_replaces_them_after_a_restore(site:
 
 
 @pytest.mark.long
-def test_only_what_runs_and_the_way_back_stay_on_the_disk(site: SimulatedSite) -> None:
+def test_only_the_current_and_rollback_versions_stay_on_disk(site: SimulatedSite) -> None:
     trees = []
     for number in range(4):
         site.install("maps", "acme", str(number), {"meter.yaml": MAP.format(address=number)})
@@ -188,7 +188,7 @@ def test_only_what_runs_and_the_way_back_stay_on_the_disk(site: SimulatedSite) -
 # Firmware
 
 
-def test_firmware_that_fails_on_the_board_or_costs_tags_goes_back(site: SimulatedSite) -> None:
+def test_firmware_that_fails_on_the_board_or_loses_tags_is_rolled_back(site: SimulatedSite) -> None:
     maker = ImageMaker(site.work / "maker")
     with_board(site, maker)
 
@@ -201,23 +201,27 @@ def test_firmware_that_fails_on_the_board_or_costs_tags_goes_back(site: Simulate
 
     lose_tags()
     assert install("6.0.0") == "boiler: version 6.0.0 was not healthy"
-    assert install("2.0.0").endswith("boiler stays at version 2.0.0: the fleet has no image of version 1.0.0")
+    assert install("2.0.0").endswith(
+        "boiler stays at version 2.0.0: the fleet has no image for version 1.0.0"
+    )
     assert install("3.0.0") == ""
-    assert install("4.0.0") == "0 tags are good, 1 were before; not good: boiler/firmware"
+    assert install("4.0.0") == "0 tags are good, down from 1; not good: boiler/firmware"
     assert (site.gateway.board.version, site.installed()) == ("3.0.0", ["firmware boiler 3.0.0"])
 
 
 @pytest.mark.long
-def test_firmware_that_no_board_can_take_is_refused(site: SimulatedSite) -> None:
+def test_firmware_that_no_board_can_accept_is_rejected(site: SimulatedSite) -> None:
     maker = ImageMaker(site.work / "maker")
-    one, two = maker.image("2.0.0"), maker.image("3.0.0")
-    assert "found no board for it" in site.install("firmware", "boiler", "1", {"a.bin": one}).reason
+    image, other_image = maker.image("2.0.0"), maker.image("3.0.0")
+    assert (
+        "found no board for this firmware" in site.install("firmware", "boiler", "1", {"a.bin": image}).reason
+    )
     with_board(site, maker)
     assert "found no image" in site.install("firmware", "boiler", "2", {"a.bin": b"text"}).reason
-    several = site.install("firmware", "boiler", "3", {"a.bin": one, "b.bin": two})
-    assert "found images of the versions 2.0.0, 3.0.0, expected one" in several.reason
+    several = site.install("firmware", "boiler", "3", {"a.bin": image, "b.bin": other_image})
+    assert "found images with versions 2.0.0, 3.0.0, expected a single version" in several.reason
     with_board(site, maker, write=None)
-    assert "found no tag for its version" in site.install("firmware", "boiler", "4", {"a.bin": one}).reason
+    assert "found no firmware version tag" in site.install("firmware", "boiler", "4", {"a.bin": image}).reason
     assert not site.locations.firmware.exists()
 
 
@@ -228,11 +232,11 @@ def test_firmware_that_no_board_can_take_is_refused(site: SimulatedSite) -> None
     ("version", "reason"),
     [
         ("2-crashes", "the gateway was started 3 times and did not keep running"),
-        ("2-hangs", "the gateway does not run"),
-        ("2-silent", "uplink broker delivers no values"),
+        ("2-hangs", "the gateway is not running"),
+        ("2-silent", "uplink broker is not delivering values"),
     ],
 )
-def test_a_release_that_does_not_work_goes_back(site: SimulatedSite, version: str, reason: str) -> None:
+def test_broken_release_is_rolled_back(site: SimulatedSite, version: str, reason: str) -> None:
     site.install_package()
     update = site.install("release", "gateway", version, site.release(version))
     assert (update.phase, update.reason, site.gateway.version) == ("failed", reason, "1")
@@ -240,7 +244,7 @@ def test_a_release_that_does_not_work_goes_back(site: SimulatedSite, version: st
 
 
 @pytest.mark.long
-def test_drivers_go_along_with_each_release(site: SimulatedSite) -> None:
+def test_drivers_are_carried_over_to_each_release(site: SimulatedSite) -> None:
     def drivers() -> list[str]:
         assert not Releases(site.locations).state().is_on_trial
         folder = site.locations.programs / "releases" / site.gateway.release
@@ -258,13 +262,15 @@ def test_drivers_go_along_with_each_release(site: SimulatedSite) -> None:
     assert (drivers(), site.installed()) == (["a1", "b1"], ["driver a 1", "driver b 1"])
 
 
-def test_formats_must_leave_a_way_back_and_there_is_none_once_they_are_raised(site: SimulatedSite) -> None:
+def test_release_must_allow_rollback_until_its_newer_formats_are_written(site: SimulatedSite) -> None:
     site.install_package(formats={"journal": (1, 1)})
-    far = site.install("release", "gateway", "3", site.release("3", formats={"journal": (2, 3)}))
-    assert (far.phase, "'journal'" in far.reason) == ("refused", True)
-    near = site.install("release", "gateway", "2", site.release("2", formats={"journal": (1, 2)}), MINUTE)
-    back = site.request("go_back", near.rollout)
+    incompatible = site.install("release", "gateway", "3", site.release("3", formats={"journal": (2, 3)}))
+    assert (incompatible.phase, "'journal'" in incompatible.reason) == ("refused", True)
+    compatible = site.install(
+        "release", "gateway", "2", site.release("2", formats={"journal": (1, 2)}), MINUTE
+    )
+    back = site.request("go_back", compatible.rollout)
     assert (back.phase, site.gateway.version) == ("kept", "2")
     assert back.reason.startswith(
-        "it cannot go back: release 1 knows the versions 1 to 1 of the format 'journal'"
+        "cannot roll back: release 1 supports versions 1 to 1 of the format 'journal'"
     )

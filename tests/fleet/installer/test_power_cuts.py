@@ -1,4 +1,6 @@
-"""The power goes at each change that the installer makes to the disk: it goes on or back, never half."""
+"""A power cut at any of the installer's disk changes: the update completes or rolls back, and is never half
+applied.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ UNFINISHED = (".new", ".unfinished")
 
 
 def a_configuration(site: SimulatedSite, *, is_good: bool) -> int:
-    """Any mix of the two files of before and after is a third version."""
+    """Offer a configuration that changes two files, so that any mix of old and new is a third version."""
     site.write({"devices/fan.yaml": f"devices: {{fan: {device(speed=3)}}}", "credentials/broker": "old"})
     site.write({"gateway.yaml": configuration(include=["devices/*.yaml"])})
     files = {
@@ -85,7 +87,7 @@ def what_runs(site: SimulatedSite) -> tuple[object, ...]:
 
 
 def begin(site: SimulatedSite, scenario: Scenario, outcome: str) -> int:
-    """Up to the request that is to end so."""
+    """Run `scenario` up to the request that is expected to end with `outcome`. Return the roll-out number."""
     number = scenario(site, is_good=outcome != "failed")
     site.boot()
     if outcome == "returned":
@@ -107,7 +109,7 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
 ) -> None:
     def note_cut(_function: str) -> None:
         for image in disk.after_power_cut():
-            finished = frozenset(one for one in image.items() if not one[0].endswith(UNFINISHED))
+            finished = frozenset(item for item in image.items() if not item[0].endswith(UNFINISHED))
             cuts[finished, site.gateway.board.version] = image
 
     number, cuts = begin(site, scenario, outcome), {}
@@ -115,13 +117,15 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
     with disk.watching():
         site.installer().run()
     note_cut("")
-    whole, after = set(site.gateway.loaded), what_runs(site)
+    complete_versions, after = set(site.gateway.loaded), what_runs(site)
     assert (site.update(number).phase, after == before) == (outcome, outcome == "failed")
     assert len(cuts) > 12
     for count, ((_, firmware_version), image) in enumerate(cuts.items()):
         switch_on(site, image, firmware_version)
         site.installer().run()
-        assert set(site.gateway.loaded) <= whole, f"cut {count}: the gateway ran half a configuration"
+        assert set(site.gateway.loaded) <= complete_versions, (
+            f"cut {count}: the gateway ran half a configuration"
+        )
         assert (site.update(number).phase, what_runs(site)) == (outcome, after), (
             f"cut {count}: {site.update(number)}"
         )
@@ -142,7 +146,7 @@ def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
         switch_on(site, image, "1.0.0")
         with WatchedDisk(site.top, FailingWrite(at)).watching(), contextlib.suppress(FleetError):
             site.installer().run()
-        site.installer().run()  # systemd starts it again
+        site.installer().run()  # as systemd would restart it
         update = site.update(number)
         ends.add(update.phase)
         assert what_runs(site) == (after if update.phase == "kept" else before), f"write {at}: {update}"
@@ -151,7 +155,7 @@ def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
 
 
 @pytest.mark.long
-def test_an_update_that_is_interrupted_again_and_again_goes_back(site: SimulatedSite) -> None:
+def test_repeatedly_interrupted_update_is_rolled_back(site: SimulatedSite) -> None:
     def cut() -> None:
         raise KeyboardInterrupt
 

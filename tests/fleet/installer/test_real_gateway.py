@@ -54,19 +54,19 @@ def site(gateway: Gateway, tmp_path: Path) -> JoinedSite:
     )
 
 
-def command(site: JoinedSite, *words: str) -> list[str]:
+def command(site: JoinedSite, *args: str) -> list[str]:
     return [
         sys.executable,
         "-m",
-        *words,
+        *args,
         f"--state={site.locations.state}",
         f"--config={site.locations.configuration}",
     ]
 
 
-def run(site: JoinedSite, *words: str) -> subprocess.CompletedProcess[str]:
-    words = command(site, "gateway.cli.main", "fleet", *words)
-    return subprocess.run(words, capture_output=True, text=True, check=False, timeout=patience(120), cwd=ROOT)
+def run(site: JoinedSite, *args: str) -> subprocess.CompletedProcess[str]:
+    args = command(site, "gateway.cli.main", "fleet", *args)
+    return subprocess.run(args, capture_output=True, text=True, check=False, timeout=patience(120), cwd=ROOT)
 
 
 def install(site: JoinedSite, *restart: str) -> None:
@@ -74,15 +74,16 @@ def install(site: JoinedSite, *restart: str) -> None:
 
 
 @pytest.mark.long
-def test_maps_and_a_configuration_come_by_reload_and_root_takes_them_back(
+def test_maps_and_configuration_apply_by_reload_and_root_rolls_them_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any]
 ) -> None:
     start(gateway)
-    assert gateway.get("/v1/updates/firmware?device=press").code == 403  # only by the control socket
+    # available only on the control socket
+    assert gateway.get("/v1/updates/firmware?device=press").code == 403
     started = gateway.status()["started"]
     maps = site.offer("maps", "acme", "1", {"meters/acme-meter.yaml": MAP.format(address=100)}, BRIEF)
-    said = run(site, "install")
-    assert (said.returncode, site.update(maps).phase) == (0, "kept"), said.stderr
+    result = run(site, "install")
+    assert (result.returncode, site.update(maps).phase) == (0, "kept"), result.stderr
     config["devices"] = {"press": {**config["devices"]["press"], "use": "acme-meter"}}
     number = site.offer("configuration", "plant", "2", {"gateway.yaml": json.dumps(config)}, BRIEF)
     install(site)
@@ -90,20 +91,20 @@ def test_maps_and_a_configuration_come_by_reload_and_root_takes_them_back(
     assert gateway.points()["press/power"]["quality"] == "good"
     assert gateway.status()["started"] == started
 
-    said = run(site, "go-back", "maps")
-    assert said.returncode == 1
-    assert "found no template or map 'acme-meter'" in said.stderr
-    assert run(site, "go-back", "configuration").stdout == f"roll-out {number} is taken back\n"
+    result = run(site, "go-back", "maps")
+    assert result.returncode == 1
+    assert "found no template or map 'acme-meter'" in result.stderr
+    assert run(site, "go-back", "configuration").stdout == f"roll-out {number} was rolled back\n"
     assert "press/power" not in gateway.points()
     assert site.installed() == ["maps acme 1"]
 
 
 @pytest.mark.long
-def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
+def test_killed_installer_resumes_and_a_concurrent_one_is_rejected(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any]
 ) -> None:
     start(gateway)
-    config["journal"]["commit"] = "30ms"  # a reload does not take it over
+    config["journal"]["commit"] = "30ms"  # this setting needs a restart, not a reload
     number = site.offer(
         "configuration", "plant", "2", {"gateway.yaml": json.dumps(config)}, Policy(watch_s=3600)
     )
@@ -113,13 +114,13 @@ def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
         ) as first:
             try:
                 until(
-                    lambda: [one.phase for one in site.status().updates] == ["watching"],
+                    lambda: [update.phase for update in site.status().updates] == ["watching"],
                     "it watches",
                     within_s=60,
                 )
                 until(lambda: gateway.log.count("gateway runs") == 2, "the gateway starts anew", within_s=60)
                 until(lambda: f" {first.pid} " in Path("/proc/locks").read_text(), "it has the lock")
-                assert "another update is under way: configuration plant 2" in run(site, "install").stderr
+                assert "another update is in progress: configuration plant 2" in run(site, "install").stderr
             finally:
                 first.kill()
     with subprocess.Popen(
@@ -131,13 +132,16 @@ def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
             assert third.wait(patience(30)) == 0
         finally:
             third.kill()
-    assert (site.update(number).phase, site.update(number).reason) == ("returned", "an administrator said so")
+    assert (site.update(number).phase, site.update(number).reason) == (
+        "returned",
+        "requested by an administrator",
+    )
     assert '"20ms"' in (gateway.config_dir / "gateway.yaml").read_text()
     assert gateway.log.count("gateway runs") == 3
 
 
 @pytest.mark.long
-def test_a_configuration_with_a_wrong_broker_goes_back(
+def test_configuration_with_a_wrong_broker_is_rolled_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(trial, "PATIENCE_S_MIN", patience(6))
@@ -152,7 +156,7 @@ def test_a_configuration_with_a_wrong_broker_goes_back(
 
 
 @pytest.mark.long
-def test_firmware_reaches_the_simulated_board_and_goes_back(
+def test_firmware_is_installed_on_the_simulated_board_and_rolled_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], tmp_path: Path
 ) -> None:
     maker = ImageMaker(tmp_path / "maker")
@@ -171,7 +175,7 @@ def test_firmware_reaches_the_simulated_board_and_goes_back(
             "firmware", "boiler", "x", {"a.bin": ImageMaker(tmp_path / "other").image("9.0.0")}, BRIEF
         )
         install(site)
-        assert "device boiler: a.bin: it is not signed with the key" in site.update(foreign).reason
+        assert "device boiler: a.bin: it is not signed with the configured key" in site.update(foreign).reason
         for version in ("1.4.0", "1.5.0"):
             number = site.offer("firmware", "boiler", version, {"boiler.bin": maker.image(version)}, BRIEF)
             install(site)
@@ -185,12 +189,12 @@ def test_firmware_reaches_the_simulated_board_and_goes_back(
 
 
 @pytest.mark.long
-def test_a_member_switches_only_while_the_others_are_there(tmp_path: Path) -> None:
+def test_cluster_member_updates_only_while_the_others_are_online(tmp_path: Path) -> None:
     members = Members(tmp_path / "cluster")
     try:
         members.begin()
-        own, other = (number for number in members.numbers if number != members.leader())
-        gateway = members.gateways[own]
+        local, other = (number for number in members.numbers if number != members.leader())
+        gateway = members.gateways[local]
         site = JoinedSite(
             Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
         )
@@ -199,14 +203,14 @@ def test_a_member_switches_only_while_the_others_are_there(tmp_path: Path) -> No
             .read_text()
             .replace("{", '{"journal": {"commit": "30ms"},', 1)
         )
-        look = Machine.of(site.locations).gateway.look
+        snapshot = Machine.of(site.locations).gateway.look
         members.gateways[other].kill()
-        until(lambda: look().cluster_trouble, "it misses the other member")
+        until(lambda: snapshot().cluster_trouble, "it misses the other member")
         number = site.offer("configuration", "plant", "2", {"gateway.yaml": text}, BRIEF)
         install(site)
         assert (site.update(number).phase, str(other) in site.update(number).reason) == ("retrying", True)
         members.launch(other)
-        until(lambda: not look().cluster_trouble, "all members are there", within_s=60)
+        until(lambda: not snapshot().cluster_trouble, "all members are there", within_s=60)
         site.ask("install", number)
         install(site)
         assert (site.update(number).phase, gateway.log.count("gateway runs")) == ("kept", 2), site.update(
@@ -217,7 +221,10 @@ def test_a_member_switches_only_while_the_others_are_there(tmp_path: Path) -> No
 
 
 def real_release(folder: Path, version: str, start: str = "") -> Path:
-    """This checkout with its libraries. `start`: a line of Python that runs before the gateway does."""
+    """Create a release from this checkout and its libraries.
+
+    `start` is a Python expression that is evaluated before the gateway starts.
+    """
     shutil.rmtree(write_release(folder, version) / "gateway")
     lines = [
         str(ROOT),
@@ -229,7 +236,7 @@ def real_release(folder: Path, version: str, start: str = "") -> Path:
 
 
 class Supervisor(threading.Thread):
-    """Starts the gateway through the launcher again and again, as systemd does."""
+    """Starts the gateway through the launcher and restarts it when it exits, as systemd does."""
 
     def __init__(self, locations: Locations) -> None:
         super().__init__()
@@ -240,10 +247,10 @@ class Supervisor(threading.Thread):
 
     def run(self) -> None:
         launch = [sys.executable, "-I", "-S", str(self._locations.programs / "launcher.py")]
-        words = ["run", "run", str(self._locations.configuration), "--state", str(self._locations.state)]
+        args = ["run", "run", str(self._locations.configuration), "--state", str(self._locations.state)]
         while not self._is_ending.is_set():
             subprocess.run([*launch, "count"], check=True, stderr=subprocess.DEVNULL)
-            with subprocess.Popen([*launch, *words], stderr=subprocess.DEVNULL) as process:
+            with subprocess.Popen([*launch, *args], stderr=subprocess.DEVNULL) as process:
                 self._pid_file.write_text(str(process.pid))
                 while process.poll() is None and not self._is_ending.wait(0.05):
                     pass
@@ -256,7 +263,9 @@ class Supervisor(threading.Thread):
 
 
 @pytest.mark.long
-def test_a_release_that_runs_is_kept_and_one_that_crashes_is_not(site: JoinedSite, tmp_path: Path) -> None:
+def test_working_release_is_kept_and_crashing_release_is_rolled_back(
+    site: JoinedSite, tmp_path: Path
+) -> None:
     locations, releases = site.locations, Releases(site.locations)
     real_release(locations.programs / f"lib/python{SERIES}/site-packages", "1")
     shutil.copy(launcher.__file__, locations.programs)
@@ -286,39 +295,39 @@ def test_a_release_that_runs_is_kept_and_one_that_crashes_is_not(site: JoinedSit
 
 @pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be another user")
-def test_root_works_in_the_folders_of_the_gateway_as_its_user(config: dict[str, Any]) -> None:
+def test_root_accesses_the_gateways_folders_as_the_gateway_user(config: dict[str, Any]) -> None:
     with tempfile.TemporaryDirectory() as name:
         top = Path(name)
         top.chmod(0o755)
-        home, state, private = top / "config", top / "state", top / "private"
+        config_dir, state, private = top / "config", top / "state", top / "private"
         for folder, mode, owner in (
-            (home, 0o775, 0),
-            (home / "credentials", 0o700, 0),
+            (config_dir, 0o775, 0),
+            (config_dir / "credentials", 0o700, 0),
             (state, 0o700, NOBODY),
             (private, 0o700, 0),
         ):
             folder.mkdir()
-            os.chown(folder, owner, NOBODY if folder in {home, state} else 0)
+            os.chown(folder, owner, NOBODY if folder in {config_dir, state} else 0)
             folder.chmod(mode)
-        (home / "gateway.yaml").write_text("version: 1\n")
+        (config_dir / "gateway.yaml").write_text("version: 1\n")
         locations = Locations(
-            programs=top / "programs", updates=top / "updates", state=state, configuration=home
+            programs=top / "programs", updates=top / "updates", state=state, configuration=config_dir
         )
         site = JoinedSite(locations, SignedRepository(top / "repository"))
         config["uplinks"]["broker"] |= {"username": "gw", "password_file": "credential:broker"}
         files = {"gateway.yaml": json.dumps(config), "credentials/broker": "secret"}
 
-        (home / "devices").symlink_to(private)
+        (config_dir / "devices").symlink_to(private)
         number = site.offer("configuration", "plant", "1", {**files, "devices/a.yaml": "devices: {}"}, BRIEF)
         install(site)
-        assert "devices: found a link" in site.update(number).reason
-        (home / "credentials").rename(home / "moved")
-        (home / "credentials").symlink_to(private)
+        assert "devices: found a symlink" in site.update(number).reason
+        (config_dir / "credentials").rename(config_dir / "moved")
+        (config_dir / "credentials").symlink_to(private)
         number = site.offer("configuration", "plant", "2", files, BRIEF)
         install(site)
         assert "credentials: Permission denied" in site.update(number).reason
-        (home / "credentials").unlink()
-        (home / "moved").rename(home / "credentials")
+        (config_dir / "credentials").unlink()
+        (config_dir / "moved").rename(config_dir / "credentials")
         locations.inbox.rename(private / "inbox")
         locations.inbox.symlink_to(private / "inbox")
         site.ask("install", number, attempt=2)
@@ -328,12 +337,14 @@ def test_root_works_in_the_folders_of_the_gateway_as_its_user(config: dict[str, 
         (private / "inbox").rename(locations.inbox)
         assert list(private.iterdir()) == []
 
-        handed = top / "handed"  # as systemd hands credentials over
-        handed.mkdir(0o755)
-        (handed / "gateway_broker").write_text("secret")
-        words = f"--reuid={NOBODY} --regid={NOBODY} --clear-groups {sys.executable}"
-        words += f" -B -m gateway.cli.main run {home} --state {state}"
-        script = f"cd /; CREDENTIALS_DIRECTORY={handed} setpriv {words} >/dev/null 2>&1 & echo $! > {top}/pid"
+        credentials = top / "handed"  # like the directory in which systemd passes credentials
+        credentials.mkdir(0o755)
+        (credentials / "gateway_broker").write_text("secret")
+        args = f"--reuid={NOBODY} --regid={NOBODY} --clear-groups {sys.executable}"
+        args += f" -B -m gateway.cli.main run {config_dir} --state {state}"
+        script = (
+            f"cd /; CREDENTIALS_DIRECTORY={credentials} setpriv {args} >/dev/null 2>&1 & echo $! > {top}/pid"
+        )
         site.ask("install", number, attempt=3)
         try:
             install(site, "sh", "-c", script)
@@ -341,7 +352,7 @@ def test_root_works_in_the_folders_of_the_gateway_as_its_user(config: dict[str, 
             if (top / "pid").exists():
                 os.kill(int((top / "pid").read_text()), 9)
         assert site.update(number).phase == "kept", site.update(number)
-        secret, main = (home / "credentials/broker").stat(), (home / "gateway.yaml").stat()
+        secret, main = (config_dir / "credentials/broker").stat(), (config_dir / "gateway.yaml").stat()
         assert (secret.st_uid, secret.st_mode & 0o777, main.st_uid) == (0, 0o600, NOBODY)
         assert [
             path

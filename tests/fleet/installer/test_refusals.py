@@ -1,4 +1,4 @@
-"""Bad input is refused by name, nothing is changed, and the old version goes on."""
+"""Bad input is rejected with a reason, nothing is changed, and the old version keeps running."""
 
 from __future__ import annotations
 
@@ -96,22 +96,22 @@ REFUSED: dict[str, tuple[Callable[[SimulatedSite], Update], str]] = {
     "an older repository": (older_repository, "older"),
     "an altered piece": (with_pieces(lambda path: path.write_bytes(path.read_bytes()[::-1])), "pieces/"),
     "a piece too long": (with_pieces(lambda path: path.write_bytes(path.read_bytes() + b"x")), "pieces/"),
-    "a pipe for a piece": (with_pieces(lambda path: (path.unlink(), os.mkfifo(path))), "found no plain file"),
+    "a pipe for a piece": (with_pieces(lambda path: (path.unlink(), os.mkfifo(path))), "not a regular file"),
     "another processor": (
         lambda site: site.install("maps", "a", "1", MAPS, needs=Needs(machine="m68k")),
         "m68k",
     ),
     "a release too old": (
         lambda site: site.install("maps", "a", "1", MAPS, needs=Needs(release_min="1.10")),
-        "it needs release 1.10 or a newer one, found 1.4.0",
+        "the update needs release 1.10 or newer, found 1.4.0",
     ),
     "a release too new": (
         lambda site: site.install("maps", "a", "1", MAPS, needs=Needs(release_min="1.4", release_max="1.3")),
-        "it needs release 1.3 or an older one, found 1.4.0",
+        "the update needs release 1.3 or older, found 1.4.0",
     ),
     "a fault in a configuration": (
         lambda site: site.configure({"a/b.yaml": "\nscan: {slow: soon}"}, include=["a/b.yaml"]),
-        "the configuration has faults:\na/b.yaml:2:14: found 'soon'",
+        "the configuration has errors:\na/b.yaml:2:14: found 'soon'",
     ),
     "a fault in a map": (
         lambda site: site.install("maps", "a", "1", {"m.yaml": MAP.format(address="x")}),
@@ -124,24 +124,27 @@ REFUSED: dict[str, tuple[Callable[[SimulatedSite], Update], str]] = {
     "no maps": (lambda site: site.install("maps", "a", "1", {"README": "x"}), "fleet-maps/a: found no map"),
     "a file among the maps": (
         lambda site: site.configure({"fleet-maps/a/m.yaml": "x"}),
-        "expected one of the",
+        "expected a configuration file",
     ),
     "a folder of secrets": (
         lambda site: site.configure({"credentials/a/b": "x"}),
         "expected credentials/NAME",
     ),
-    "no section fleet": (lambda site: site.configure(fleet=None), "would take the gateway out of the fleet"),
+    "no section fleet": (
+        lambda site: site.configure(fleet=None),
+        "would disconnect the gateway from the fleet",
+    ),
     "no way to the broker": (
         lambda site: site.configure(publish=[]),
-        "no values would reach the uplink broker",
+        "the uplink broker would receive no more values",
     ),
-    "no way back": (faults_on_disk, "there is no way back"),
+    "no way back": (faults_on_disk, "rollback would be impossible"),
     "a full disk for maps": (full_disk("maps", MAPS), "the disk is full: found 1.0 MB free"),
     "a full disk for a configuration": (
         full_disk("configuration", {"gateway.yaml": configuration()}),
         "the disk is full",
     ),
-    "a release for a gateway that runs by hand": (by_hand, "started by hand"),
+    "a release for a gateway that runs by hand": (by_hand, "started manually"),
     "a driver without a release": (
         lambda site: site.install("driver", "a", "1", {"a.py": "x"}),
         "no release",
@@ -150,36 +153,36 @@ REFUSED: dict[str, tuple[Callable[[SimulatedSite], Update], str]] = {
 
 
 @pytest.mark.parametrize(
-    "case", [pytest.param(one, marks=[pytest.mark.long] * (count % 2)) for count, one in enumerate(REFUSED)]
+    "case", [pytest.param(case, marks=[pytest.mark.long] * (count % 2)) for count, case in enumerate(REFUSED)]
 )
-def test_bad_input_is_refused_by_name_and_changes_nothing(site: SimulatedSite, case: str) -> None:
-    offer, words = REFUSED[case]
+def test_bad_input_is_rejected_with_a_reason_and_changes_nothing(site: SimulatedSite, case: str) -> None:
+    offer, message = REFUSED[case]
     before = site.files()
     update = offer(site)
-    assert (update.phase, words in update.reason) == ("refused", True), update.reason
+    assert (update.phase, message in update.reason) == ("refused", True), update.reason
     assert (site.files(), site.gateway.starts, site.gateway.reloads, site.installed()) == (before, 1, 0, [])
     assert not [*site.locations.store.glob("files/*/*"), *site.locations.unpacked.glob("*")]
 
 
 @pytest.mark.long
 def test_a_gateway_is_not_cut_off_from_its_only_source_of_updates(tmp_path: Path, no_syncs: None) -> None:
-    keeper = {"server": {"listen": "127.0.0.1:8444", "repository": str(tmp_path / "repository")}}
+    fleet_section = {"server": {"listen": "127.0.0.1:8444", "repository": str(tmp_path / "repository")}}
     site = SimulatedSite(tmp_path, url="")
     assert "only by stick" in site.configure(fleet={"stick": "never"}).reason
-    assert site.configure(fleet=keeper).phase == "kept"
-    assert "this gateway keeps the fleet" in site.configure().reason
+    assert site.configure(fleet=fleet_section).phase == "kept"
+    assert "this gateway is the fleet server" in site.configure().reason
 
 
-def test_a_file_that_was_written_wrongly_is_noticed_before_the_switch(site: SimulatedSite) -> None:
+def test_corrupt_file_is_detected_before_the_switch(site: SimulatedSite) -> None:
     site.install("maps", "acme", "1", MAPS)
     [path] = site.locations.unpacked.glob("*/meter.yaml")
     path.unlink()
     path.write_text(MAP.format(address=7))
     update = site.install("maps", "same", "1", MAPS)
-    assert (update.phase, "meter.yaml has other bytes on the disk" in update.reason) == ("refused", True)
+    assert (update.phase, "meter.yaml has different content on disk" in update.reason) == ("refused", True)
 
 
-def test_a_stick_that_was_pulled_out_is_no_failure(site: SimulatedSite) -> None:
+def test_removed_stick_causes_a_retry_not_a_failure(site: SimulatedSite) -> None:
     update = with_pieces(Path.unlink)(site)
     assert (update.phase, "has no file pieces/" in update.reason) == ("retrying", True)
     site.fetch()
@@ -187,7 +190,7 @@ def test_a_stick_that_was_pulled_out_is_no_failure(site: SimulatedSite) -> None:
 
 
 @pytest.mark.long
-def test_an_older_rollout_is_refused_but_not_that_of_a_new_group(site: SimulatedSite) -> None:
+def test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group(site: SimulatedSite) -> None:
     def files(register: int) -> dict[str, str]:
         return {"gateway.yaml": configuration(devices={"press": device(speed=register)})}
 
@@ -201,10 +204,10 @@ def test_an_older_rollout_is_refused_but_not_that_of_a_new_group(site: Simulated
     assert (read_identity(site.locations).group, site.installed()) == ("offices", ["configuration office 1"])
 
 
-def test_two_updates_at_once_are_refused_and_a_second_request_waits(site: SimulatedSite) -> None:
+def test_concurrent_update_is_rejected_and_its_request_waits(site: SimulatedSite) -> None:
     def second() -> None:
         site.offer("maps", "other", "1", MAPS, MINUTE)
-        with pytest.raises(InstallerBusy, match="another update is under way: maps acme 1"):
+        with pytest.raises(InstallerBusy, match="another update is in progress: maps acme 1"):
             site.installer().run()
         assert site.installed() == []
 
@@ -214,13 +217,13 @@ def test_two_updates_at_once_are_refused_and_a_second_request_waits(site: Simula
 
 
 @pytest.mark.parametrize("text", [b"", b"\xff", b'{"action": "format"}', b" " * 5000])
-def test_what_is_no_request_is_told_and_removed(site: SimulatedSite, text: bytes) -> None:
+def test_invalid_request_file_is_reported_and_removed(site: SimulatedSite, text: bytes) -> None:
     site.locations.request.write_bytes(text)
     assert "request.json: found" in site.installer().run().trouble
     assert not site.locations.request.exists()
 
 
-def test_only_root_need_not_wait_for_the_window_and_nobody_begins_early(site: SimulatedSite) -> None:
+def test_only_root_can_skip_the_window_and_no_one_the_start_time(site: SimulatedSite) -> None:
     night = (Window(days=(2,), start_minute=120, end_minute=240),)
     update = site.install("maps", "acme", "1", MAPS, Policy(windows=night, watch_s=1))
     assert (update.phase, update.reason) == ("retrying", "its window opens on Wed 2027-01-06 02:00 CET")
@@ -239,13 +242,13 @@ def test_only_root_need_not_wait_for_the_window_and_nobody_begins_early(site: Si
     assert site.request("install", early.rollout).phase == "kept"
 
 
-def test_a_gateway_without_a_clock_takes_an_update(site: SimulatedSite) -> None:
+def test_gateway_with_an_unset_clock_installs_an_update(site: SimulatedSite) -> None:
     site.time.set_ms = 0
     assert site.install("maps", "acme", "1", MAPS, Policy(not_before_ms=NOW_MS, watch_s=1)).phase == "kept"
 
 
-def test_a_member_waits_while_another_one_is_away(site: SimulatedSite) -> None:
-    site.gateway.cluster_trouble = "members of the cluster hall are away: 3"
+def test_cluster_member_waits_while_another_is_offline(site: SimulatedSite) -> None:
+    site.gateway.cluster_trouble = "members of cluster hall are offline: 3"
     update = site.install("maps", "acme", "1", MAPS)
     assert (update.phase, update.reason, site.gateway.reloads) == (
         "retrying",

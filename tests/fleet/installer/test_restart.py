@@ -1,4 +1,4 @@
-"""The installer has systemd restart the gateway, also while the machine boots."""
+"""The installer restarts the gateway through systemd, even while the machine is booting."""
 
 import os
 
@@ -25,11 +25,11 @@ def gateway_whose_systemctl_fails(times, folder, monkeypatch):
     return RunningGateway(Locations(), GatewayUser.of(folder))
 
 
-def test_a_connection_that_systemd_drops_fails_no_update(tmp_path, monkeypatch):
+def test_restart_is_retried_if_systemd_drops_the_connection(tmp_path, monkeypatch):
     gateway_whose_systemctl_fails(2, tmp_path, monkeypatch).restart()
     assert (tmp_path / "systemctl.calls").read_text() == "restart --no-block edge-gateway.service\n" * 3
 
 
-def test_where_it_fails_each_time_its_words_are_the_reason(tmp_path, monkeypatch):
+def test_persistent_failure_reports_the_systemctl_error(tmp_path, monkeypatch):
     with pytest.raises(FleetError, match=DROPPED):
         gateway_whose_systemctl_fails(100, tmp_path, monkeypatch).restart()

@@ -1,4 +1,4 @@
-"""Updates that need next to no room, or change nothing."""
+"""Updates that need almost no disk space, or change nothing."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ def test_small_updates_are_installed_with_less_than_the_reserve_free(
     assert site.install("maps", "a", "1", MAPS).phase == "kept"
 
 
-def test_the_running_release_is_published_anew_and_gets_no_trial(site: SimulatedSite) -> None:
+def test_republished_running_release_needs_no_restart_or_probation(site: SimulatedSite) -> None:
     site.install_package()
     files = site.release("2")
     site.install("release", "gateway", "2", files)
     before = site.time.now_s, site.gateway.starts
-    again = site.install("release", "gateway", "2.1", files)
-    assert (again.phase, site.installed()) == ("kept", ["release gateway 2.1"])
+    republished = site.install("release", "gateway", "2.1", files)
+    assert (republished.phase, site.installed()) == ("kept", ["release gateway 2.1"])
     assert (site.time.now_s, site.gateway.starts) == before
-    assert site.request("go_back", again.rollout).phase == "returned"
+    assert site.request("go_back", republished.rollout).phase == "returned"
     assert site.gateway.version == "2"

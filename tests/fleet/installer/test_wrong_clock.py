@@ -1,4 +1,4 @@
-"""The installer does not judge a window by a clock that is not set."""
+"""The installer does not evaluate a maintenance window while the clock is not set."""
 
 from __future__ import annotations
 

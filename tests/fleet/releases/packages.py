@@ -20,9 +20,9 @@ def write_release(
     program: str = "",
     formats: Mapping[str, tuple[int, int]] | None = None,
 ) -> Path:
-    """The modules of a release, as `describe_release` and `Releases.prepare` take them.
+    """Write the modules of a release, in the layout that `describe_release` and `Releases.prepare` expect.
 
-    `program` is what `python -m gateway` runs; without one it prints its version and its arguments.
+    `program` is the code that `python -m gateway` runs. By default it prints its version and its arguments.
     """
     (folder / "gateway").mkdir(parents=True)
     (folder / "gateway/__init__.py").write_text("")
@@ -33,7 +33,7 @@ def write_release(
 
 
 def write_wheel(path: Path, files: Mapping[str, str]) -> Path:
-    """A wheel with these files."""
+    """Write a wheel that contains `files`."""
     with zipfile.ZipFile(path, "w") as wheel:
         for name, text in files.items():
             wheel.writestr(name, text)

@@ -21,7 +21,7 @@ MODULES = f"lib/python{SERIES}/site-packages"
 
 
 class Programs:
-    """With the package of version 1."""
+    """An installation directory that contains version 1 of the package."""
 
     def __init__(self, work: Path, **package: Any) -> None:
         self.work = work
@@ -42,11 +42,11 @@ class Programs:
         return prepared
 
     def file(self, path: str) -> Path:
-        """Of the current release."""
+        """Return the path of a file in the current release."""
         return self.home / "current" / path
 
-    def launch(self, *words: str, **environment: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-I", "-S", str(self.home / "launcher.py"), *words]
+    def launch(self, *args: str, **environment: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-I", "-S", str(self.home / "launcher.py"), *args]
         return subprocess.run(
             command,
             capture_output=True,
@@ -58,7 +58,7 @@ class Programs:
         )
 
     def runs(self, which: str = "run") -> str:
-        """The version that starts."""
+        """Start a release through the launcher and return the version that it prints."""
         done = self.launch(which)
         assert (done.returncode, done.stderr) == (0, "")
         return done.stdout.strip()

@@ -1,4 +1,4 @@
-"""From a Debian package or from wheels to a folder that can be packed."""
+"""Converting a Debian package or wheels into a folder that can be packed."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ def test_a_package_gives_the_tree_that_it_installs(tmp_path: Path) -> None:
     (stage / "DEBIAN").chmod(0o755)
     (stage / "DEBIAN/control").write_text(CONTROL)
     subprocess.run(["dpkg-deb", "--build", stage, tmp_path / "a b.deb"], check=True, capture_output=True)
-    folder, *said = describe_release(tmp_path / "a b.deb", tmp_path / "work")
-    assert said == ["2.0~rc1", Needs(machine=platform.machine(), python=SERIES), {"log": (1, 2)}]
+    folder, *description = describe_release(tmp_path / "a b.deb", tmp_path / "work")
+    assert description == ["2.0~rc1", Needs(machine=platform.machine(), python=SERIES), {"log": (1, 2)}]
     assert tree_of(folder) == tree_of(modules)
 
 
 @needs_dpkg
-def test_what_is_no_release_is_refused_by_name(tmp_path: Path) -> None:
+def test_invalid_release_is_rejected_with_a_reason(tmp_path: Path) -> None:
     (tmp_path / "x.deb").write_text("no package")
-    for path, words in (("x.deb", "cannot be unpacked"), ("y.deb", "no such file"), (".", "script/package")):
-        with pytest.raises(FleetError, match=words):
+    for path, message in (("x.deb", "cannot unpack"), ("y.deb", "no such file"), (".", "script/package")):
+        with pytest.raises(FleetError, match=message):
             describe_release(tmp_path / path, tmp_path / "work")
 
 
@@ -70,11 +70,14 @@ def test_wheels_are_laid_out_as_pip_would_and_compiled(tmp_path: Path) -> None:
         ({"a-1-cp311-abi3-musllinux_1_2_x86_64.whl": {}}, "Linux with glibc"),
         ({"a-1-py3-none-any.whl": {"../x.py": ""}}, "only paths inside"),
         ({"a-1-py3-none-any.whl": {"x.py": "#" * 2000}}, "expected at most"),
-        ({"a-1-py3-none-any.whl": {"x.py": "1"}, "b-1-py3-none-any.whl": {"x.py": "2"}}, "has x.py too"),
+        (
+            {"a-1-py3-none-any.whl": {"x.py": "1"}, "b-1-py3-none-any.whl": {"x.py": "2"}},
+            "x.py conflicts with",
+        ),
         ({"a-1-py3-none-linux_x86_64.whl": {}, "b-1-py3-none-linux_aarch64.whl": {}}, "aarch64 and x86_64"),
     ],
 )
-def test_bad_wheels_are_refused(
+def test_bad_wheels_are_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wheels: dict[str, dict[str, str]], words: str
 ) -> None:
     monkeypatch.setattr(building, "DRIVER_BYTES_MAX", 1000)

@@ -1,4 +1,4 @@
-"""A release with newer formats writes and speaks the older ones until it is kept."""
+"""A release with newer file formats and protocols keeps using the older ones until its probation ends."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from gateway.fleet.errors import UpdateRefused
 from tests.fleet.releases.packages import write_release
 from tests.fleet.releases.programs import MODULES, Programs
 
-# Reads the log, adds a record, and prints how many it found and in which format it wrote.
+# Reads the log, appends a record, and prints the number of existing records and the format version that it
+# wrote.
 WRITES_A_LOG = """
 import time
 from pathlib import Path
@@ -40,7 +41,7 @@ OLDEST, NEWEST = FORMATS["log"]
 
 
 def with_real_log(folder: Path, newest: int) -> Path:
-    """Gives a release the gateway's own code for logs, with this as the newest format in its table."""
+    """Copy the gateway's real log code into a release, with `newest` as the newest log format version."""
     sources = Path(gateway.__file__).parent
     for package in ("core", "disk"):
         shutil.copytree(
@@ -56,25 +57,28 @@ def with_real_log(folder: Path, newest: int) -> Path:
 
 
 @pytest.mark.usefixtures("system_python")
-def test_the_last_good_release_reads_the_log_that_one_on_trial_wrote(tmp_path: Path) -> None:
+def test_last_good_release_reads_the_log_written_during_probation(tmp_path: Path) -> None:
     libraries = f"import sys; sys.path.append({str(Path(msgspec.__file__).parents[1])!r})"
     program = libraries + WRITES_A_LOG
-    it = Programs(tmp_path, program=program, formats={"log": (OLDEST, NEWEST)})
-    with_real_log(it.home / MODULES, NEWEST)
+    programs = Programs(tmp_path, program=program, formats={"log": (OLDEST, NEWEST)})
+    with_real_log(programs.home / MODULES, NEWEST)
     newer = write_release(tmp_path / "2", "2", program=program, formats={"log": (OLDEST, NEWEST + 1)})
-    it.releases.begin()
-    second = it.releases.prepare(it.store.adopt(with_real_log(newer, NEWEST + 1)))
+    programs.releases.begin()
+    second = programs.releases.prepare(programs.store.adopt(with_real_log(newer, NEWEST + 1)))
 
-    it.releases.switch(second)
-    assert it.runs() == f"0 {NEWEST}"
-    it.releases.go_back()
-    assert it.runs() == f"1 {NEWEST}"
+    programs.releases.switch(second)
+    assert programs.runs() == f"0 {NEWEST}"
+    programs.releases.go_back()
+    assert programs.runs() == f"1 {NEWEST}"
 
-    it.releases.switch(second)
-    it.releases.keep()
-    assert it.runs() == f"2 {NEWEST + 1}"
-    with pytest.raises(UpdateRefused, match="publish a newer one"):  # it could not read that log
-        it.releases.prepare(it.store.tree(it.releases.describe(it.releases.state().previous or "").base))
+    programs.releases.switch(second)
+    programs.releases.keep()
+    assert programs.runs() == f"2 {NEWEST + 1}"
+    # the older release could not read that log
+    with pytest.raises(UpdateRefused, match="publish a newer one"):
+        programs.releases.prepare(
+            programs.store.tree(programs.releases.describe(programs.releases.state().previous or "").base)
+        )
 
 
 @pytest.mark.parametrize(
@@ -87,7 +91,7 @@ def test_the_last_good_release_reads_the_log_that_one_on_trial_wrote(tmp_path: P
         ((1, 1), (2, 3), "found version 2 of the members' protocol, expected 1"),
     ],
 )
-def test_members_take_each_other_where_they_share_a_version(
+def test_members_accept_each_other_if_they_share_a_protocol_version(
     monkeypatch: pytest.MonkeyPatch, ours: tuple[int, int], theirs: tuple[int, int], refusal: str
 ) -> None:
     monkeypatch.setattr(sessions, "FORMATS", {"members": Versions(*ours)})
@@ -96,8 +100,8 @@ def test_members_take_each_other_where_they_share_a_version(
     assert FrameReader().read(b"".join(receiver.to_send(0))) == [Welcome(refusal)]
 
 
-def test_which_operations_need_the_second_version_of_the_store() -> None:
+def test_operations_that_need_store_version_2() -> None:
     put = Put(b"k", b"v")
-    assert [version_of(one) for one in (put, Transaction((), (put,) * 128))] == [1, 1]
+    assert [version_of(operation) for operation in (put, Transaction((), (put,) * 128))] == [1, 1]
     newer = (Transaction((), (put,) * 129), Transaction((), (), otherwise_needs=(Check(b"k", 0),)))
-    assert [version_of(one) for one in newer] == [2, 2]
+    assert [version_of(operation) for operation in newer] == [2, 2]

@@ -1,4 +1,4 @@
-"""The launcher, as a process: what it starts, what it refuses, and when it gives a release up."""
+"""The launcher as a process: what it starts, what it rejects, and when it rolls a release back."""
 
 from __future__ import annotations
 
@@ -24,32 +24,32 @@ def swap_link(path: Path) -> None:
 
 
 CHANGES: dict[str, tuple[str, Callable[[Path], object], str]] = {
-    "altered": (MAIN, lambda path: path.write_text(OTHER_CODE), "is altered"),
+    "altered": (MAIN, lambda path: path.write_text(OTHER_CODE), "was altered"),
     "missing": (f"{MODULES}/gateway/__init__.py", Path.unlink, "is missing"),
     "a module": (f"{MODULES}/sitecustomize.py", lambda path: path.write_text(OTHER_CODE), "was added"),
     "compiled": (f"{MODULES}/sitecustomize.pyc", Path.touch, "was added"),
     "a path file": (f"{MODULES}/a.pth", lambda path: path.write_text("import this"), "was added"),
     "a linked folder": (f"{MODULES}/more", lambda path: path.symlink_to(".."), "was added"),
-    "the interpreter": ("bin/python", swap_link, "is altered"),
-    "the list": ("release.json", lambda path: path.write_text('{"files": {}}'), "is altered or missing"),
+    "the interpreter": ("bin/python", swap_link, "was altered"),
+    "the list": ("release.json", lambda path: path.write_text('{"files": {}}'), "was altered or is missing"),
 }
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_what_nobody_signed_does_not_run(programs: Programs, change: str) -> None:
+def test_unsigned_code_does_not_run(programs: Programs, change: str) -> None:
     programs.releases.begin()
-    path, alter, words = CHANGES[change]
+    path, alter, message = CHANGES[change]
     alter(programs.file(path))
     done = programs.launch("run")
     assert (done.returncode, done.stdout) == (launcher.EXIT_UNSIGNED, "")
-    assert f"does not run: {path} {words}\n" in done.stderr
+    assert f"does not match the signed files: {path} {message}\n" in done.stderr
 
 
-def test_files_are_read_once_a_boot_and_again_after_any_change(
+def test_files_are_verified_once_per_boot_and_after_any_change(
     programs: Programs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     release, read = programs.on_trial("2"), []
-    time.sleep(0.06)  # times of files come from the kernel's clock
+    time.sleep(0.06)  # file timestamps come from the kernel's coarse clock
     assert programs.releases.faults(release) == []
     content, real_read = launcher._content, launcher.read
     monkeypatch.setattr(launcher, "_content", lambda *file: read.append(file) or content(*file))
@@ -62,11 +62,11 @@ def test_files_are_read_once_a_boot_and_again_after_any_change(
     file = programs.file(MAIN)
     before = file.stat()
     file.write_text(file.read_text().replace("2", "3"))
-    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))  # same size, same date
-    assert programs.releases.faults(release) == [f"{MAIN} is altered"]
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))  # same size, same modification time
+    assert programs.releases.faults(release) == [f"{MAIN} was altered"]
 
 
-def test_neither_the_environment_nor_the_directory_brings_code_in(programs: Programs) -> None:
+def test_environment_and_working_directory_cannot_inject_code(programs: Programs) -> None:
     child = "import subprocess, sys\nsubprocess.run([sys.executable, '-m', 'gateway.child'], check=True)\n"
     source = programs.home / MODULES
     (source / "gateway/__main__.py").write_text(child)
@@ -79,31 +79,31 @@ def test_neither_the_environment_nor_the_directory_brings_code_in(programs: Prog
     assert programs.runs() == "signed", "the first start left a compiled module behind"
 
 
-def test_arguments_arrive_as_they_are(programs: Programs) -> None:
+def test_arguments_are_passed_unchanged(programs: Programs) -> None:
     programs.releases.begin()
     assert programs.launch("run", "-c", "a  b", "count").stdout == "1 -c a  b count\n"
 
 
-def test_an_administrator_allows_unsigned_code_for_a_time(programs: Programs) -> None:
+def test_administrator_can_allow_unsigned_code_temporarily(programs: Programs) -> None:
     programs.releases.begin()
     programs.file(MAIN).write_text(OTHER_CODE)
     now, allowance = time.time(), programs.home / launcher.ALLOWANCE
     allowance.write_text(json.dumps({"by": "erik", "from": now - 1, "until": now + 3600}))
     done = programs.launch("run")
     assert done.stdout == "other code\n"
-    assert f"code that nobody signed runs, as erik allowed for a test: {MAIN} is altered" in done.stderr
-    for since, until in ((now - 10, now - 1), (now + 3600, now + 7200)):  # over; a clock that was set back
+    assert f"running unsigned code, which erik allowed for testing: {MAIN} was altered" in done.stderr
+    for since, until in ((now - 10, now - 1), (now + 3600, now + 7200)):  # expired; clock set back
         allowance.write_text(json.dumps({"by": "erik", "from": since, "until": until}))
         assert programs.launch("run").returncode == launcher.EXIT_UNSIGNED
 
 
-def test_it_returns_after_three_starts_on_trial(programs: Programs) -> None:
+def test_release_is_rolled_back_after_three_starts_on_probation(programs: Programs) -> None:
     release = programs.on_trial("2", program="raise SystemExit(1)")
     for start in (1, 2, 3):
         programs.launch("count")
-        programs.releases.switch(release)  # as an installer repeats it after a power cut
+        programs.releases.switch(release)  # the installer repeats the switch after a power cut
         assert programs.releases.state().starts == start
-    assert "is given up, the last good one runs again" in programs.launch("count").stderr
+    assert "was rolled back to the last good release" in programs.launch("count").stderr
     assert programs.runs() == "1"
     with pytest.raises(FleetError, match="started 3 times and did not keep running"):
         programs.releases.keep()
@@ -111,7 +111,7 @@ def test_it_returns_after_three_starts_on_trial(programs: Programs) -> None:
     assert (programs.releases.state().starts, programs.releases.state().returned) == (0, "")
 
 
-def test_no_other_user_can_hold_up_a_start(programs: Programs) -> None:
+def test_other_users_cannot_block_a_start_with_the_lock_file(programs: Programs) -> None:
     programs.releases.begin()
     assert (programs.home / "lock").stat().st_mode & 0o077 == 0
 
@@ -124,9 +124,9 @@ def test_starts_of_a_kept_release_are_not_counted(programs: Programs) -> None:
     assert programs.runs() == "2"
 
 
-def test_an_altered_release_on_trial_is_given_up_at_once(programs: Programs) -> None:
+def test_altered_release_on_probation_is_rolled_back_immediately(programs: Programs) -> None:
     programs.on_trial("2")
     programs.file(MAIN).write_text(OTHER_CODE)
     programs.launch("count")
     assert programs.runs() == "1"
-    assert f"{MAIN} is altered" in programs.releases.state().returned
+    assert f"{MAIN} was altered" in programs.releases.state().returned

@@ -1,4 +1,4 @@
-"""What `gateway fleet release` and `gateway service status` say."""
+"""The output of `gateway fleet release` and `gateway service status`."""
 
 from __future__ import annotations
 
@@ -23,27 +23,33 @@ def _here(programs: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commands, "_locations", lambda: programs.locations)
 
 
-def said(*words: str) -> tuple[int, str]:
-    result = CliRunner().invoke(commands.release, words, catch_exceptions=False)
+def said(*args: str) -> tuple[int, str]:
+    result = CliRunner().invoke(commands.release, args, catch_exceptions=False)
     return result.exit_code, result.output
 
 
-def test_status_tells_of_a_trial_and_why_it_ended(programs: Programs) -> None:
-    assert said("status") == (0, "release   none: the gateway runs as it was installed\n")
+def test_status_shows_probation_and_why_it_ended(programs: Programs) -> None:
+    assert said("status") == (0, "release   none: the gateway runs as originally installed\n")
     second, first = programs.on_trial("2")[:12], (programs.releases.state().last_good or "")[:12]
     launcher.count(str(programs.home))
-    assert said("status") == (0, f"release   2 ({second}), on trial: 1 of 3 starts\nbefore    1 ({first})\n")
+    assert said("status") == (
+        0,
+        f"release   2 ({second}), on probation: 1 of 3 starts\nbefore    1 ({first})\n",
+    )
     for _ in range(3):
         launcher.count(str(programs.home))
-    assert "given up  the last release on trial, because the gateway was started 3 times" in said("status")[1]
+    assert (
+        "rollback  the last release on probation was rolled back because the gateway was started 3 times"
+        in said("status")[1]
+    )
 
 
-def test_unsigned_code_is_allowed_for_a_time_and_shown(programs: Programs) -> None:
-    assert "version 1 is the current release" in said("adopt")[1]
+def test_unsigned_code_is_allowed_temporarily_and_shown_in_status(programs: Programs) -> None:
+    assert "version 1 is now the current release" in said("adopt")[1]
     programs.file("extra").touch()
     said("allow-unsigned", "--by", "erik")
     code, text = said("status")
-    assert (code, "extra was added" in text, "as erik allowed" in text) == (1, True, True)
+    assert (code, "extra was added" in text, "erik allowed it" in text) == (1, True, True)
     assert programs.launch("run").returncode == 0
     said("forbid-unsigned")
     assert programs.launch("run").returncode == launcher.EXIT_UNSIGNED
@@ -51,7 +57,7 @@ def test_unsigned_code_is_allowed_for_a_time_and_shown(programs: Programs) -> No
         said("allow-unsigned", "--for", "8d")
 
 
-def test_the_status_of_the_service_names_the_release_and_a_part_that_fails(programs: Programs) -> None:
+def test_service_status_shows_the_release_and_a_failing_unit(programs: Programs) -> None:
     programs.releases.begin()
     (programs.work / "var/lib/edge-gateway-updates").mkdir(parents=True)
     (programs.work / "opt").mkdir()
@@ -64,10 +70,10 @@ def test_the_status_of_the_service_names_the_release_and_a_part_that_fails(progr
     report = look(HostSystem(programs.work, lambda *command: Answer(0, states.get(command[2], RUNS))))
     assert report.lines[-2].startswith("  release   1 (")
     assert report.lines[-1] == "  fleet     running: fleet server"
-    assert [finding.found for finding in report.findings] == ["the agent fails"]
+    assert [finding.found for finding in report.findings] == ["the agent is failing"]
 
 
-def test_a_service_without_the_launcher_refuses_releases(
+def test_service_without_the_launcher_rejects_releases(
     programs: Programs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(releases, "INSTALLED_PROGRAMS", programs.home)
@@ -76,10 +82,10 @@ def test_a_service_without_the_launcher_refuses_releases(
         releases.Releases(programs.locations).prepare(programs.tree("2"))
 
 
-def test_nobody_is_told_to_install_into_a_release(
+def test_install_hint_never_suggests_pip_inside_a_release(
     programs: Programs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert how_to_install("can").startswith("pip --python ")
     programs.releases.begin()
     monkeypatch.setattr(sys, "prefix", str(programs.file("")))
-    assert how_to_install("can").startswith("install a Debian package that has can ")
+    assert how_to_install("can").startswith("install a Debian package that was built with can ")

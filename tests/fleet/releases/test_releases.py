@@ -41,18 +41,18 @@ def test_a_prepared_release_runs_only_after_the_switch(programs: Programs) -> No
     assert programs.releases.state().is_on_trial
     assert (programs.runs(), programs.runs("last-good")) == ("2", "1")
     programs.releases.keep()
-    programs.releases.go_back()  # there is no trial any more
+    programs.releases.go_back()  # no effect: the probation is over
     assert (programs.runs(), programs.runs("last-good")) == ("2", "2")
 
 
-def test_going_back_ends_the_trial(programs: Programs) -> None:
+def test_rollback_ends_probation(programs: Programs) -> None:
     programs.on_trial("2")
     programs.releases.go_back()
     assert not programs.releases.state().is_on_trial
     assert programs.runs() == "1"
 
 
-def test_equal_files_of_two_releases_take_room_once(programs: Programs) -> None:
+def test_identical_files_of_two_releases_are_stored_once(programs: Programs) -> None:
     programs.on_trial("2")
     old = programs.home / "last-good" / MODULES / "gateway"
     assert (old / "__init__.py").samefile(programs.file(f"{MODULES}/gateway/__init__.py"))
@@ -69,10 +69,11 @@ class PowerCut(BaseException):
 
 @pytest.mark.long
 @pytest.mark.parametrize("last_step", ["keep", "go_back"])
-def test_each_step_can_be_repeated_after_a_cut_at_each_rename(
+def test_each_step_can_be_repeated_after_a_power_cut_at_any_rename(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_step: str
 ) -> None:
-    monkeypatch.setattr("gateway.fleet.content.store.sync_file_system", lambda _: None)  # of the whole disk
+    # it would sync the whole disk
+    monkeypatch.setattr("gateway.fleet.content.store.sync_file_system", lambda _: None)
     left = [-1]
 
     def cut(real: Callable[..., None]) -> Callable[..., None]:
@@ -88,8 +89,8 @@ def test_each_step_can_be_repeated_after_a_cut_at_each_rename(
     monkeypatch.setattr(os, "rename", cut(os.rename))
     for number in itertools.count(1):
         left[0] = -1
-        it = Programs(tmp_path / str(number))
-        releases, tree = it.releases, it.tree("2")
+        programs = Programs(tmp_path / str(number))
+        releases, tree = programs.releases, programs.tree("2")
         left[0] = number
         steps = (
             releases.begin,
@@ -111,7 +112,7 @@ def test_each_step_can_be_repeated_after_a_cut_at_each_rename(
     assert number > 15
 
 
-def test_drivers_go_along_also_with_a_new_package(programs: Programs) -> None:
+def test_drivers_are_carried_over_to_a_new_package(programs: Programs) -> None:
     wheel = write_wheel(programs.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "NAME = 'sensors'\n"})
     driver = programs.store.adopt(describe_driver([wheel], programs.work)[0])
     programs.releases.switch(programs.releases.prepare(programs.tree("2", program=USES_DRIVER), [driver]))
@@ -125,7 +126,7 @@ def test_drivers_go_along_also_with_a_new_package(programs: Programs) -> None:
 
 
 @pytest.mark.parametrize("damaged", ["release.json", "drivers/*/hwmon.py"])
-def test_the_package_mends_any_damage(
+def test_adopting_the_package_repairs_any_corruption(
     programs: Programs, caplog: pytest.LogCaptureFixture, damaged: str
 ) -> None:
     wheel = write_wheel(programs.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "NAME = 'sensors'\n"})
@@ -135,17 +136,17 @@ def test_the_package_mends_any_damage(
     next(programs.file("").glob(damaged)).write_text("damaged")
     programs.releases.adopt()
     assert programs.runs() == "1"
-    assert "left out: publish" in caplog.text
+    assert "omitted: publish" in caplog.text
 
 
-def test_a_package_ends_a_trial(programs: Programs) -> None:
+def test_adopting_the_package_ends_probation(programs: Programs) -> None:
     programs.on_trial("2")
     programs.releases.adopt()
     assert not programs.releases.state().is_on_trial
     assert programs.runs() == "1"
 
 
-def test_old_releases_go_but_none_that_runs(programs: Programs) -> None:
+def test_old_releases_are_removed_unless_running(programs: Programs) -> None:
     releases = programs.releases
     waits = programs.on_trial("2", program="print(flush=True)\ninput()\n")
     command = [releases.python_of(waits), "-m", "gateway"]
@@ -171,7 +172,7 @@ def versions(programs: Programs) -> list[str]:
     return sorted(programs.releases.describe(folder.name).version for folder in folders)
 
 
-def test_a_release_that_was_altered_is_not_switched_to_and_is_written_anew(programs: Programs) -> None:
+def test_altered_release_is_not_activated_and_is_rewritten(programs: Programs) -> None:
     tree = programs.tree("2")
     second = programs.releases.prepare(tree)
     (programs.home / "releases" / second / "bin/extra").write_text("")
@@ -181,13 +182,15 @@ def test_a_release_that_was_altered_is_not_switched_to_and_is_written_anew(progr
     assert programs.runs() == "2"
 
 
-@pytest.mark.parametrize(("known", "advice"), [((4, 5), "between the two first"), ((1, 2), "a newer one")])
-def test_a_release_must_know_what_the_last_good_one_writes(
+@pytest.mark.parametrize(
+    ("known", "advice"), [((4, 5), "an intermediate release first"), ((1, 2), "a newer one")]
+)
+def test_release_must_support_the_formats_that_the_last_good_one_writes(
     tmp_path: Path, known: tuple[int, int], advice: str
 ) -> None:
-    it = Programs(tmp_path, formats={"log": (1, 3)})
-    with pytest.raises(UpdateRefused, match=f"format 'log', and release 1 writes 3: .*{advice}"):
-        it.on_trial("2", formats={"log": known})
+    programs = Programs(tmp_path, formats={"log": (1, 3)})
+    with pytest.raises(UpdateRefused, match=f"format 'log', but release 1 writes version 3: .*{advice}"):
+        programs.on_trial("2", formats={"log": known})
 
 
 def test_without_a_package_there_is_nothing_to_adopt(programs: Programs) -> None:

@@ -13,7 +13,10 @@ from tests.fleet.server.servers import RunningServer
 
 @pytest.fixture(autouse=True)
 def no_crash(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
-    """The server outlives an exception in a callback or a task, so only its log shows one."""
+    """Fail the test if an exception was logged.
+
+    The server survives exceptions in callbacks and tasks, so only the log shows them.
+    """
     yield
     records = [*caplog.get_records("call"), *caplog.records]
     assert [logging.Formatter().format(record) for record in records if record.exc_info] == []
@@ -27,5 +30,5 @@ def server(tmp_path: Path) -> Iterator[RunningServer]:
 
 @pytest.fixture
 def gateway(server: RunningServer) -> Locations:
-    """pump-7 of the group plants."""
+    """The paired gateway pump-7 in the group `plants`."""
     return server.pair("pump-7")

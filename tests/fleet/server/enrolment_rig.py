@@ -20,6 +20,6 @@ def listed(server: RunningServer) -> list[EnrolmentTokenView]:
     return server.ask("tokens", list[EnrolmentTokenView])
 
 
-def run(locations: Locations, *words: object, stdin: str = "") -> Result:
-    command = [*map(str, words), "--state", str(locations.state)]
+def run(locations: Locations, *args: object, stdin: str = "") -> Result:
+    command = [*map(str, args), "--state", str(locations.state)]
     return CliRunner().invoke(fleet, command, input=stdin, catch_exceptions=False)

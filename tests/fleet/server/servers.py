@@ -54,7 +54,7 @@ class Answer(NamedTuple):
 
 
 class ShiftedClock(SystemClock):
-    """The machine's, with a calendar that a test moves."""
+    """The system clock, with a wall time that a test can shift."""
 
     shift_s = 0.0
 
@@ -63,7 +63,7 @@ class ShiftedClock(SystemClock):
 
 
 def stranger_context() -> ssl.SSLContext:
-    """Shows no certificate, and takes any."""
+    """Return a TLS context that presents no client certificate and accepts any server certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -76,33 +76,33 @@ def new_gateway(folder: Path) -> Locations:
 
 
 class Pairing:
-    """`gateway fleet pair` that has shown its code, and waits."""
+    """A running `gateway fleet pair` that has shown its code and is waiting for admission."""
 
     def __init__(self, locations: Locations, url: str, name: str, *, valid_s: float = 0.0) -> None:
         self.locations = locations
-        shown: queue.Queue[PairingCode | None] = queue.Queue()
+        codes: queue.Queue[PairingCode | None] = queue.Queue()
         pool = ThreadPoolExecutor(1)
         self.end: Future[Member] = pool.submit(
-            pair, locations, url, name, show=shown.put, ask_s=0.01, valid_s=valid_s or patience(10)
+            pair, locations, url, name, show=codes.put, ask_s=0.01, valid_s=valid_s or patience(10)
         )
-        self.end.add_done_callback(lambda _: shown.put(None))
+        self.end.add_done_callback(lambda _: codes.put(None))
         pool.shutdown(wait=False)
-        self.code = shown.get(timeout=patience(10)) or self.result()
+        self.code = codes.get(timeout=patience(10)) or self.result()
 
     def result(self) -> Member:
         return self.end.result(patience(10))
 
 
 class ServerClient:
-    """Asks the fleet server with this state, wherever it runs."""
+    """A client for the fleet server that uses `locations`, whether it runs in a thread or in a process."""
 
     def __init__(self, locations: Locations, gateways: Path) -> None:
         self.locations = locations
         self._gateways = gateways
 
     def ask(self, action: str, result: Any = Any, **arguments: str) -> Any:
-        question = Question(action=action, by="anna", arguments=arguments)
-        return asyncio.run(ask(self.locations.server_socket, question, result, within_s=patience(30)))
+        request = Question(action=action, by="anna", arguments=arguments)
+        return asyncio.run(ask(self.locations.server_socket, request, result, within_s=patience(30)))
 
     def view(self) -> ServerView:
         try:
@@ -115,8 +115,8 @@ class ServerClient:
         self.url = f"https://{self.address}"
         self.port = int(self.address.rpartition(":")[2])
 
-    def await_trouble(self, words: str) -> None:
-        until(lambda: words in " ".join(self.view().troubles), lambda: str(self.view()))
+    def await_trouble(self, message: str) -> None:
+        until(lambda: message in " ".join(self.view().troubles), lambda: str(self.view()))
 
     def begin_pairing(self, name: str, *, folder: str = "", url: str = "", valid_s: float = 0.0) -> Pairing:
         return Pairing(new_gateway(self._gateways / (folder or name)), url or self.url, name, valid_s=valid_s)
@@ -137,7 +137,7 @@ class ServerClient:
     def request(
         self, gateway: Locations | None, method: str, path: str, body: bytes | None = None, **fields: str
     ) -> Answer:
-        """`If_Range="…"` is the field If-Range."""
+        """Send an HTTPS request. `fields` are headers with `_` for `-`: `If_Range="…"` sets If-Range."""
         with closing(self.connect(gateway)) as connection:
             connection.request(method, path, body, {k.replace("_", "-"): v for k, v in fields.items()})
             with connection.getresponse() as response:
@@ -149,13 +149,16 @@ class ServerClient:
         return self.request(gateway, "POST", "/v1/check-in", msgspec.json.encode(report))
 
     def check_in(self, gateway: Locations, **fields: Any) -> Orders:
-        answer = self.report(gateway, **fields)
-        assert answer.status == 200, answer.text
-        return msgspec.json.decode(answer.body, type=Orders)
+        response = self.report(gateway, **fields)
+        assert response.status == 200, response.text
+        return msgspec.json.decode(response.body, type=Orders)
 
 
 class RunningServer(ServerClient):
-    """With a new repository, unless it is given one. `settings`: fields of `ServerSettings`."""
+    """A fleet server on a background thread, with a new repository unless one is given.
+
+    `settings` are `ServerSettings` fields.
+    """
 
     def __init__(
         self,
@@ -176,7 +179,7 @@ class RunningServer(ServerClient):
         self.await_serving()
 
     def configure(self, **settings: Any) -> None:
-        """As the gateway does it."""
+        """Write the server's settings file, as the gateway does."""
         usual = {
             "gateway": "keeper",
             "listen": Address(LOOPBACK, 0),
@@ -203,7 +206,7 @@ class RunningServer(ServerClient):
 
 @contextmanager
 def fleet_server(gateway: Gateway) -> Iterator[subprocess.Popen[bytes]]:
-    """As a process of its own, beside this gateway."""
+    """Run the fleet server of `gateway` as a separate process."""
     log = gateway.folder / "fleet-server.log"
     command = [sys.executable, "-m", "gateway.fleet.server", "--state", str(gateway.state)]
     with log.open("ab") as output, subprocess.Popen(command, stderr=output, cwd=ROOT) as process:

@@ -1,4 +1,4 @@
-"""The fleet in the store of a cluster: one server at a time, and another one takes over."""
+"""Fleet records in a cluster's store: one server is active at a time, and another takes over if it fails."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ AUTHORITY = {"authority/authority.pem": b"certificate", "authority/authority.key
 
 
 async def offer_store(folder: Path, at_end: AsyncExitStack) -> Locations:
-    """Of a cluster with one member."""
+    """Start a single-member cluster and serve its store on the fleet server's store socket."""
     together = await at_end.enter_async_context(Together(folder, count=1))
     together.start()
     locations = Locations.of(folder)
@@ -45,7 +45,7 @@ async def offer_store(folder: Path, at_end: AsyncExitStack) -> Locations:
     return locations
 
 
-def test_a_server_whose_lease_has_ended_writes_nothing_more(tmp_path: Path) -> None:
+def test_server_whose_lease_has_expired_cannot_write(tmp_path: Path) -> None:
     async def main() -> None:
         async with asyncio.timeout(patience(15)), AsyncExitStack() as at_end:
             socket = (await offer_store(tmp_path, at_end)).server_store
@@ -67,20 +67,21 @@ def test_a_server_whose_lease_has_ended_writes_nothing_more(tmp_path: Path) -> N
             ending = asyncio.create_task(end_lease())
             async with second as new:
                 await ending
-                assert old.is_held  # as a process believes that stood still
+                assert old.is_held  # as a suspended process would still assume
                 with pytest.raises(StorageError, match="has taken over") as raised:
                     await old.write({"reports/a": b"2"})
                 assert (old.is_held, new.is_held) == (False, True)
                 assert await new.load("members/") == many
                 assert await new.load("reports/") == {"reports/a": b"1"}
             assert await client.get(COORDINATOR) is None
-            assert await client.range(b"\x01", b"\xff", limit=1) == ()  # where applications read
+            # the key range that applications can read
+            assert await client.range(b"\x01", b"\xff", limit=1) == ()
             await first.__aexit__(StorageError, raised.value, None)
 
     asyncio.run(main())
 
 
-def test_a_gateway_that_becomes_a_member_takes_its_fleet_along(tmp_path: Path) -> None:
+def test_gateway_that_joins_a_cluster_migrates_its_fleet_records(tmp_path: Path) -> None:
     fleet = {**AUTHORITY, **{f"members/{number}": bytes(number * 250) for number in range(150)}}
 
     def records_of(locations: Locations, cluster: ClusterSettings | None) -> Any:
@@ -93,13 +94,13 @@ def test_a_gateway_that_becomes_a_member_takes_its_fleet_along(tmp_path: Path) -
                 await records.write(fleet)
             async with records_of(locations, cluster) as records:
                 assert await records.load("") == fleet
-            with pytest.raises(FleetError, match="lies in the store of the cluster plant"):
+            with pytest.raises(FleetError, match="are in the store of the cluster plant"):
                 await records_of(locations, None).__aenter__()
 
             (locations.server / IN_CLUSTER).unlink()
             async with records_of(locations, None) as records:
                 await records.write(dict.fromkeys(AUTHORITY, b"another"))
-            with pytest.raises(FleetError, match="the cluster keeps a fleet already"):
+            with pytest.raises(FleetError, match="the cluster already has a fleet"):
                 await records_of(locations, cluster).__aenter__()
             async with local_client(locations.server_store, NAME, 1, SystemClock()) as client:
                 assert await client.get(COORDINATOR) is None  # another member may serve
@@ -110,7 +111,7 @@ def test_a_gateway_that_becomes_a_member_takes_its_fleet_along(tmp_path: Path) -
 @pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.timeout(300)
-def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp_path: Path) -> None:
+def test_failover_keeps_registry_permits_and_certificate_authority(tmp_path: Path) -> None:
     repository = SignedRepository(tmp_path / "repository")
     number = repository.roll_out("maps", "meters", "1", {"a": "a"}, policy=Policy(stages=("1", "all"))).number
     ready = (Update(rollout=number, phase="ready"),)
@@ -120,24 +121,27 @@ def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp
         at_end.callback(members.stop)
         members.begin()
         processes = {
-            one: at_end.enter_context(fleet_server(gateway)) for one, gateway in members.gateways.items()
+            member: at_end.enter_context(fleet_server(gateway))
+            for member, gateway in members.gateways.items()
         }
         servers = {
-            one: ServerClient(Locations.of(gateway.state), tmp_path / "gateways")
-            for one, gateway in members.gateways.items()
+            member: ServerClient(Locations.of(gateway.state), tmp_path / "gateways")
+            for member, gateway in members.gateways.items()
         }
 
         def serving(*among: int) -> int:
-            found = until(
-                lambda: [one for one in among if servers[one].view().address], "a server", within_s=60
+            active = until(
+                lambda: [member for member in among if servers[member].view().address],
+                "a server",
+                within_s=60,
             )
-            assert len(found) == 1
-            servers[found[0]].await_serving()
-            return found[0]
+            assert len(active) == 1
+            servers[active[0]].await_serving()
+            return active[0]
 
         first = serving(1, 2, 3)
-        others = [one for one in servers if one != first]
-        until(lambda: all(servers[one].view().stands_by_for == first for one in others), "two stand by")
+        others = [member for member in servers if member != first]
+        until(lambda: all(servers[member].view().stands_by_for == first for member in others), "two stand by")
         with pytest.raises(FleetError, match=f"the server of member {first} serves"):
             servers[others[0]].ask("status")
         early, late, lost = (servers[first].pair(name) for name in ("early", "late", "lost"))
@@ -156,7 +160,7 @@ def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp
             assert server.check_in(early, updates=ready).start == (Permit(rollout=number),)
             assert server.report(lost).status == 403
 
-        processes[first].send_signal(signal.SIGSTOP)  # it stands still for longer than its lease
+        processes[first].send_signal(signal.SIGSTOP)  # suspend it for longer than its lease
         second = serving(*others)
         has_everything(servers[second])
         servers[second].check_in(servers[second].pair("new"))
@@ -166,7 +170,7 @@ def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp
 
         processes[second].kill()  # its machine fails
         members.gateways[second].kill()
-        third = serving(*(one for one in servers if one != second))
+        third = serving(*(member for member in servers if member != second))
         has_everything(servers[third])
         with pytest.raises(FleetError, match="is used up"):
             enrol_at(third, "well-3")

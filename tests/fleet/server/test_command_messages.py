@@ -1,4 +1,4 @@
-"""`--wait`, and what the commands say about an older server and about a gateway's name."""
+"""The `--wait` option, and command messages about an older server and a gateway's name."""
 
 from __future__ import annotations
 
@@ -64,10 +64,8 @@ def test_an_older_server_must_be_updated(tmp_path, words) -> None:
 def test_pairing_by_token_reports_a_different_name(server, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(token_pairing, "configured_name", lambda _locations: "boiler")
     token = format_token(create(server, names="pump-1"))
-    words = ("pair", server.url, "--token-file", "-")
-    output = run(new_gateway(tmp_path / "a"), *words, stdin=token).output
+    args = ("pair", server.url, "--token-file", "-")
+    output = run(new_gateway(tmp_path / "a"), *args, stdin=token).output
     assert "is pump-1, from the token (pump-1), but its configuration has `gateway: name: boiler`" in output
     token = format_token(create(server))
-    assert (
-        "gateway: name" not in run(new_gateway(tmp_path / "b"), *words, "--name=boiler", stdin=token).output
-    )
+    assert "gateway: name" not in run(new_gateway(tmp_path / "b"), *args, "--name=boiler", stdin=token).output

@@ -98,7 +98,7 @@ def test_a_token_pairs_once_idempotently_and_is_stored_hashed(server, machine, t
     second = run(pump, "pair", "--token-file", "-", stdin=created.stdout)
     assert (second.exit_code, second.stdout) == (
         0,
-        "This gateway is in the fleet already, as pump-1 in the group plants.\n",
+        "This gateway is already in the fleet, as pump-1 in the group plants.\n",
     )
     with pytest.raises(FleetError, match="is in the fleet as pump-1: to rename it"):
         run(pump, "pair", "--token-file", "-", "--name", "pump-2", stdin=created.stdout)
@@ -108,7 +108,9 @@ def test_a_token_pairs_once_idempotently_and_is_stored_hashed(server, machine, t
     table = run(server.locations, "token", "list").stdout
     assert all(text in table for text in ("used up", "1 of 1", "hall 3", "last rejected pump-2 at 127."))
     assert (f"enrolment token {identifier}", "admitted pump-1 to the group plants") in audit(server)
-    assert any(f"created the enrolment token {identifier} for 1 gateway" in did for _, did in audit(server))
+    assert any(
+        f"created the enrolment token {identifier} for 1 gateway" in action for _, action in audit(server)
+    )
     exported = run(server.locations, "token", "list", "--json").stdout + caplog.text
     stored = b"".join(path.read_bytes() for path in server.locations.server.rglob("*") if path.is_file())
     for secret in (token.secret, token.secret.hex().encode(), msgspec.json.encode(token.secret)[1:-2]):
@@ -124,7 +126,7 @@ def test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart(server,
     restart(server)
     server.clock.shift_s = 3600
     unknown = replace(valid, secret=bytes(32))
-    for token, reason in ((expired, "is expired"), (revoked, "is revoked"), (unknown, "does not know")):
+    for token, reason in ((expired, "is expired"), (revoked, "is revoked"), (unknown, "does not recognise")):
         with pytest.raises(FleetError, match=reason) as raised:
             enrol(machine("a"), token, url=server.url)
         assert not isinstance(raised.value, SourceUnavailable)
@@ -169,7 +171,7 @@ def test_a_lost_response_does_not_waste_the_token(server, machine, machine_id, m
     machine_id.write_text("1" * 32)
     assert enrol(pump, token, "{hostname}", server.url).gateway == "first"
     assert server.check_in(pump).publication > 0
-    assert sum("admitted" in did for _, did in audit(server)) == 1
+    assert sum("admitted" in action for _, action in audit(server)) == 1
 
 
 @pytest.mark.long
@@ -206,7 +208,7 @@ def test_the_secret_is_not_sent_to_another_server(server, other_server, machine,
 def test_the_token_pins_the_root_also_across_a_rotation(server, machine, tmp_path) -> None:
     token, first_root = create(server, uses=5), server.repository.root
     server.repository.renew("root")
-    with pytest.raises(FleetError, match="another root of the repository than the one that the token pins"):
+    with pytest.raises(FleetError, match="a repository root that differs from the one pinned by the token"):
         enrol(machine("a"), replace(token, root_sha256=bytes(32)), "a")
     assert joining.read_identity(machine("a")) is None
     enrol(machine("a"), token, "a")
@@ -214,7 +216,7 @@ def test_the_token_pins_the_root_also_across_a_rotation(server, machine, tmp_pat
 
     root_file = server.repository.folder / "metadata/1.root.json"
     root_file.unlink()
-    with pytest.raises(SourceUnavailable, match="root 1 cannot be read"):
+    with pytest.raises(SourceUnavailable, match="cannot read the repository's root 1"):
         enrol(machine("b"), token, "b")
     root_file.write_bytes(SignedRepository(tmp_path / "another").root)
     with pytest.raises(FleetError, match="was created for another repository"):
@@ -227,12 +229,12 @@ def test_a_token_never_changes_a_member(server, gateway, machine) -> None:
     keys = joining.keys_for_joining(gateway)
     new_keys = joining.keys_for_joining(machine("a"))
     for used_token, name, used_keys, reason in (
-        (token, "pump-7", new_keys, "a token replaces none"),
-        (token, "PUMP-7", new_keys, "only in capitals"),
-        (token, "pump-7", replace(keys, encryption_key="0" * 64), "a token replaces none"),
+        (token, "pump-7", new_keys, "a token cannot replace a gateway"),
+        (token, "PUMP-7", new_keys, "only in case"),
+        (token, "pump-7", replace(keys, encryption_key="0" * 64), "a token cannot replace a gateway"),
         (token, "pump-8", keys, "has the key of pump-7"),
-        (token, "pump-8", replace(new_keys, signing_key="key"), "found no public key"),
-        (create(server, "wells"), "pump-7", keys, "a token does not move it to wells"),
+        (token, "pump-8", replace(new_keys, signing_key="key"), "found no ECDSA P-256 public key"),
+        (create(server, "wells"), "pump-7", keys, "a token cannot move it to wells"),
     ):
         response = post(server, used_token, name, used_keys)
         assert (response.status, reason in response.text) == (403, True), response.text
@@ -253,7 +255,7 @@ def test_a_changed_encryption_key_needs_an_administrator(server, gateway) -> Non
     assert server.ask("members")[0]["encryption_key"] == identity["encryption_key"]
     assert server.admit(pairing.code, replace="yes").encryption_key == "ab" * 32
     pairing.result()
-    assert audit(server)[-1] == ("anna", "accepted a new encryption key of pump-7")
+    assert audit(server)[-1] == ("anna", "accepted a new encryption key for pump-7")
 
 
 @pytest.mark.long
@@ -270,13 +272,13 @@ def test_an_image_waits_for_its_server_and_gets_a_distinct_name(server, machine,
     first = enrolment.retry_while_unavailable(
         lambda: enrol(machine("a"), token, token.names, server.url), on_new_error=errors.append, sleep=sleep
     )
-    assert ["is not reached" in error for error in errors] == [True]
+    assert ["cannot reach" in error for error in errors] == [True]
     assert delays[0] <= enrolment.RETRY_FIRST_S < delays[-1] <= enrolment.RETRY_MAX_S
 
     def boot() -> Result:
         return run(machine("b"), "pair", server.url, "--token-file", "-", "--wait", stdin=format_token(token))
 
-    with pytest.raises(FleetError, match="a token replaces none"):
+    with pytest.raises(FleetError, match="a token cannot replace a gateway"):
         boot()
     machine_id.write_text("uninitialized\n")
     with pytest.raises(FleetError, match="found no machine id"):
@@ -301,7 +303,7 @@ def test_invalid_parameters_and_too_many_tokens_are_rejected(server, machine, mo
         ({"group": "a b"}, "found the group"),
         ({"url": "http://fleet"}, "expected an address"),
         ({"names": "{serial}"}, "found the name"),
-        ({"names": "pump", "uses": 2}, "the one name pump for 2 gateways"),
+        ({"names": "pump", "uses": 2}, "the fixed name pump for 2 gateways"),
     ):
         with pytest.raises(FleetError, match=reason):
             create(server, **arguments)
@@ -336,7 +338,7 @@ def test_a_damaged_token_is_rejected_without_being_quoted(machine) -> None:
         with pytest.raises(FleetError, match="expected the output of") as raised:
             parse_token(text.encode())
         assert TEXT[12:24] not in str(raised.value)
-    for words in ((TEXT,), ("--token-file", TEXT)):
+    for args in ((TEXT,), ("--token-file", TEXT)):
         with pytest.raises(FleetError, match="--token-file") as raised:
-            run(machine("a"), "pair", *words)
+            run(machine("a"), "pair", *args)
         assert TEXT[12:24] not in str(raised.value)

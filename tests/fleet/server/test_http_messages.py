@@ -1,4 +1,4 @@
-"""Which requests the fleet server accepts, and how it words a refusal."""
+"""Which HTTP requests the fleet server accepts, and its error messages for the others."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ def read(*parts: bytes) -> list[Request]:
     return requests
 
 
-def test_whole_byte_by_byte_and_glued_are_the_same() -> None:
+def test_parsing_does_not_depend_on_how_the_bytes_are_split() -> None:
     fields = {"host": "a", "content-length": "2", "x": "1, 2"}
     expected = [Request("POST", "/v1/check-in", fields, body=b"{}")] * 2
     assert read(POST, POST) == read(POST * 2) == read(*(bytes([byte]) for byte in POST * 2)) == expected
 
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n"
-NOT_HTTP = (400, "found no request of HTTP/1.1, expected one")
-BAD_LENGTH = (400, "found a Content-Length that is not one number, expected one")
+NOT_HTTP = (400, "found a malformed request, expected HTTP/1.1")
+BAD_LENGTH = (400, "found an invalid Content-Length, expected a single number")
 NOT_SIZED = (411, "found Transfer-Encoding, expected Content-Length")
 
 
@@ -56,25 +56,25 @@ NOT_SIZED = (411, "found Transfer-Encoding, expected Content-Length")
     ],
     ids=lambda value: str(value)[:70],
 )
-def test_ambiguous_requests_are_refused(head: bytes, expected: tuple[int, str]) -> None:
+def test_ambiguous_requests_are_rejected(head: bytes, expected: tuple[int, str]) -> None:
     with pytest.raises(BadRequest) as raised:
         read(head + b"\r\n\r\n")
     assert (raised.value.status, str(raised.value)) == expected
 
 
 @reaches("gateway.fleet.server.http_messages.HEAD_BYTES_MAX")
-def test_the_head_is_limited_whether_it_is_complete_or_not() -> None:
+def test_header_size_is_limited_whether_complete_or_not() -> None:
     longest = (GET + b"X: ").ljust(HEAD_BYTES_MAX - 4, b"x")
     assert len(read((longest + b"\r\n\r\n") * 2)) == 2
     for too_long in (longest + b"x\r\n\r\n", longest + b"xxxxx"):
-        with pytest.raises(BadRequest, match="more than 8,192 bytes") as raised:
+        with pytest.raises(BadRequest, match="too large, expected at most 8,192 bytes") as raised:
             read(too_long)
         assert raised.value.status == 431
 
 
 @settings(max_examples=150)
 @given(st.integers(0, len(POST)), st.integers(0, 3), st.binary(max_size=3))
-def test_a_damaged_request_is_refused_or_split_at_its_empty_line(at: int, cut: int, put: bytes) -> None:
+def test_corrupt_request_is_rejected_or_split_at_its_empty_line(at: int, cut: int, put: bytes) -> None:
     data = POST[:at] + put + POST[at + cut :]
     try:
         requests = read(data)

@@ -1,4 +1,4 @@
-"""The repository's files and check-ins over real TLS: who gets what, and what a slow or rude peer costs."""
+"""Repository files and check-ins over real TLS: access control, and limits for slow or misbehaving peers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.system.waiting import LOOPBACK, until
 TIMESTAMP = "/metadata/timestamp.json"
 PIECE = "/pieces/ab/abcdef"
 DATA = bytes(range(251)) * 800  # several blocks
-LARGE_BYTES = 1 << 30  # more than the kernel buffers; the file is a hole
+LARGE_BYTES = 1 << 30  # more than the kernel's socket buffers hold; the file is sparse
 
 
 def put(server: RunningServer, path: str, data: bytes = DATA) -> Path:
@@ -68,7 +68,7 @@ def open_files(folder: Path) -> list[str]:
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[RunningServer, Locations]]:
-    """For tests that change nothing."""
+    """A server and a paired gateway, shared by tests that change nothing."""
     with closing(RunningServer(tmp_path_factory.mktemp("shared"))) as server:
         put(server, PIECE)
         yield server, server.pair("pump-7")
@@ -93,19 +93,21 @@ def test_ranges(
     shared: tuple[RunningServer, Locations], asked: str, status: int, first: int, end: int
 ) -> None:
     server, gateway = shared
-    answer = server.request(gateway, "GET", PIECE, Range=asked)
-    assert (answer.status, answer.body) == (status, DATA[first:end])
-    assert answer.fields["Content-Range"] == (f"bytes {first}-{end - 1}/200800" if status == 206 else None)
+    response = server.request(gateway, "GET", PIECE, Range=asked)
+    assert (response.status, response.body) == (status, DATA[first:end])
+    assert response.fields["Content-Range"] == (f"bytes {first}-{end - 1}/200800" if status == 206 else None)
 
 
 @pytest.mark.parametrize("asked", ["bytes=200800-", "bytes=-0"])
-def test_a_range_outside_the_file_tells_its_size(shared: tuple[RunningServer, Locations], asked: str) -> None:
+def test_range_outside_the_file_reports_the_file_size(
+    shared: tuple[RunningServer, Locations], asked: str
+) -> None:
     server, gateway = shared
-    answer = server.request(gateway, "GET", PIECE, Range=asked)
-    assert (answer.status, answer.fields["Content-Range"]) == (416, "bytes */200800")
+    response = server.request(gateway, "GET", PIECE, Range=asked)
+    assert (response.status, response.fields["Content-Range"]) == (416, "bytes */200800")
 
 
-def test_a_tag_spares_the_file_until_it_changes(server: RunningServer, gateway: Locations) -> None:
+def test_etag_avoids_the_transfer_until_the_file_changes(server: RunningServer, gateway: Locations) -> None:
     file = put(server, PIECE)
     head = server.request(gateway, "HEAD", PIECE)
     tag = head.fields["ETag"]
@@ -121,7 +123,9 @@ def test_a_tag_spares_the_file_until_it_changes(server: RunningServer, gateway: 
     until(lambda: not open_files(server.repository.folder), "all files are closed")
 
 
-def test_nothing_else_of_the_folder_is_served(server: RunningServer, gateway: Locations) -> None:
+def test_other_files_in_the_repository_folder_are_not_served(
+    server: RunningServer, gateway: Locations
+) -> None:
     folder = server.repository.folder
     secret = put(server, "/keys/root.pem", b"secret")
     for path in ("/pending/1.json", "/notes.txt", "/metadata/.hidden", "/metadata-old/a", PIECE):
@@ -142,7 +146,9 @@ def test_nothing_else_of_the_folder_is_served(server: RunningServer, gateway: Lo
     assert server.request(gateway, "GET", "/v1/check-in").status == 405
 
 
-def test_only_members_get_files_unless_the_settings_say_so(server: RunningServer, tmp_path: Path) -> None:
+def test_only_members_get_files_unless_public_access_is_enabled(
+    server: RunningServer, tmp_path: Path
+) -> None:
     assert server.request(None, "GET", TIMESTAMP).status == 403
     assert server.request(None, "GET", "/metadata/none.json").status == 403
     before = server.address
@@ -154,7 +160,7 @@ def test_only_members_get_files_unless_the_settings_say_so(server: RunningServer
     assert server.request(None, "POST", "/v1/certificate").status == 403
 
 
-def test_certificates_are_good_only_for_their_fleet_and_their_end(
+def test_certificates_are_valid_only_for_their_fleet_and_role(
     server: RunningServer, gateway: Locations, tmp_path: Path
 ) -> None:
     def get(certificate: Path, key: Path) -> bytes:
@@ -167,16 +173,16 @@ def test_certificates_are_good_only_for_their_fleet_and_their_end(
 
     foreign = Authority(tmp_path / "foreign", ())
     (tmp_path / "foreign.pem").write_text(foreign.issue(read_member(gateway), server.clock.wall_ns() / 1e9))
-    own = server.locations.server
+    server_dir = server.locations.server
     assert get(gateway.certificate, gateway.signing_key).startswith(b"HTTP/1.1 200")
     assert get(tmp_path / "foreign.pem", gateway.signing_key) == b""
-    assert get(own / certificates.SELF_MADE, own / certificates.SELF_MADE_KEY) == b""
+    assert get(server_dir / certificates.SELF_MADE, server_dir / certificates.SELF_MADE_KEY) == b""
 
-    # No gateway can stand in for the server, though names are not checked.
+    # A gateway cannot impersonate the server, although host names are not checked.
     posing = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     posing.load_cert_chain(gateway.certificate, gateway.signing_key)
-    for context, why in ((posing, "purpose"), (foreign.context, "self-signed|issuer|signature")):
-        with pytest.raises(ssl.SSLCertVerificationError, match=why):
+    for context, reason in ((posing, "purpose"), (foreign.context, "self-signed|issuer|signature")):
+        with pytest.raises(ssl.SSLCertVerificationError, match=reason):
             shake_hands(client_context(gateway), context)
 
 
@@ -191,16 +197,18 @@ def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext) -> None:
 def test_a_gateway_reports_only_for_itself(server: RunningServer, gateway: Locations) -> None:
     server.pair("pump-8")
     body = b'{"gateway": "pump-8", "group": "plants"}'
-    assert "expected one of pump-7" in server.request(gateway, "POST", "/v1/check-in", body).text
+    assert "expected one from pump-7" in server.request(gateway, "POST", "/v1/check-in", body).text
     for body in (b"", b"{", b'{"gateway": "\xff"}', b'{"a":' + b"[" * 100_000):
         assert server.request(gateway, "POST", "/v1/check-in", body).status == 400
     server.check_in(gateway, machine="aarch64")
-    assert [(one["gateway"], one["machine"]) for one in server.ask("reports")] == [("pump-7", "aarch64")]
+    assert [(report["gateway"], report["machine"]) for report in server.ask("reports")] == [
+        ("pump-7", "aarch64")
+    ]
 
 
 @pytest.mark.long
 @reaches("gateway.fleet.server.routes.POSTS_A_SECOND_MAX")
-def test_a_gateway_that_reports_without_a_pause_is_slowed(
+def test_gateway_that_reports_too_often_is_rate_limited(
     server: RunningServer, gateway: Locations, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(routes, "POSTS_A_SECOND_MAX", 1)
@@ -211,7 +219,7 @@ def test_a_gateway_that_reports_without_a_pause_is_slowed(
     until(lambda: server.report(gateway).status == 200, "it may report again")
 
 
-def test_a_gateway_is_shut_out_in_the_middle_of_a_file(server: RunningServer, gateway: Locations) -> None:
+def test_blocking_a_gateway_aborts_its_download(server: RunningServer, gateway: Locations) -> None:
     other = server.pair("pump-8")
     with stalled_download(server, gateway) as download, open_tls(server, other) as bystander:
         server.ask("shut-out", gateway="pump-7")
@@ -225,12 +233,12 @@ def test_a_gateway_is_shut_out_in_the_middle_of_a_file(server: RunningServer, ga
         renew_certificate(gateway)
 
 
-def test_a_resumed_session_is_judged_as_a_new_one(server: RunningServer, gateway: Locations) -> None:
+def test_resumed_tls_session_is_authorised_like_a_new_one(server: RunningServer, gateway: Locations) -> None:
     context = client_context(gateway)
 
     def get(session: ssl.SSLSession | None) -> tuple[bytes, ssl.SSLSession, bool]:
-        plain = socket.create_connection((LOOPBACK, server.port), patience(10))
-        with context.wrap_socket(plain, session=session) as link:
+        tcp_socket = socket.create_connection((LOOPBACK, server.port), patience(10))
+        with context.wrap_socket(tcp_socket, session=session) as link:
             link.sendall(b"HEAD /metadata/timestamp.json HTTP/1.1\r\nHost: a\r\n\r\n")
             return link.recv(4096)[9:12], link.session, link.session_reused
 
@@ -241,7 +249,7 @@ def test_a_resumed_session_is_judged_as_a_new_one(server: RunningServer, gateway
 
 
 @pytest.mark.long
-def test_slow_peers_hold_nobody_up_and_are_ended(tmp_path: Path) -> None:
+def test_slow_peers_block_no_one_and_time_out(tmp_path: Path) -> None:
     short_s = patience(0.15)
     limits = Limits(handshake_s=short_s, request_s=short_s, idle_s=short_s, stalled_s=short_s)
     with closing(RunningServer(tmp_path, limits=limits)) as server, ExitStack() as links:
@@ -262,7 +270,7 @@ def test_slow_peers_hold_nobody_up_and_are_ended(tmp_path: Path) -> None:
         assert open_files(server.repository.folder) == []
 
 
-def test_whoever_has_the_most_connections_makes_room(tmp_path: Path) -> None:
+def test_peer_with_the_most_connections_is_evicted_first(tmp_path: Path) -> None:
     limits = Limits(strangers=4, of_one_member=2)
     with closing(RunningServer(tmp_path, limits=limits)) as server, ExitStack() as links:
         gateway = server.pair("pump-7")
@@ -275,14 +283,14 @@ def test_whoever_has_the_most_connections_makes_room(tmp_path: Path) -> None:
         flood = [connect("127.0.0.3") for _ in range(30)]
         assert read_to_end(flood[26]) == b""
         assert server.view().connections == 4
-        own = [links.enter_context(client_context(gateway).wrap_socket(slow))]
-        own += [links.enter_context(open_tls(server, gateway)) for _ in range(2)]
-        assert read_to_end(own[0]) == b""
-        own[2].sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
-        assert read_to_end(own[2]).startswith(b"HTTP/1.1 200")
+        member_links = [links.enter_context(client_context(gateway).wrap_socket(slow))]
+        member_links += [links.enter_context(open_tls(server, gateway)) for _ in range(2)]
+        assert read_to_end(member_links[0]) == b""
+        member_links[2].sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
+        assert read_to_end(member_links[2]).startswith(b"HTTP/1.1 200")
 
 
-def test_requests_in_a_row_are_answered_in_order(shared: tuple[RunningServer, Locations]) -> None:
+def test_pipelined_requests_are_answered_in_order(shared: tuple[RunningServer, Locations]) -> None:
     server, gateway = shared
     report = b'{"gateway":"pump-7","group":"plants"}'
     with open_tls(server, gateway) as link:
@@ -292,19 +300,21 @@ def test_requests_in_a_row_are_answered_in_order(shared: tuple[RunningServer, Lo
             b"GET / HTTP/1.1\r\nHost: a\r\n\r\nnonsense\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n"
             % (PIECE.encode(), len(report), report)
         )
-        answers = read_to_end(link).split(b"HTTP/1.1 ")[1:]
-    assert [answer[:3] for answer in answers] == [b"200", b"200", b"404", b"400"]
-    assert answers[0].endswith(DATA)
-    assert b'{"publication":' in answers[1]
+        responses = read_to_end(link).split(b"HTTP/1.1 ")[1:]
+    assert [response[:3] for response in responses] == [b"200", b"200", b"404", b"400"]
+    assert responses[0].endswith(DATA)
+    assert b'{"publication":' in responses[1]
 
 
-def test_a_stranger_may_send_little_and_only_tls(shared: tuple[RunningServer, Locations]) -> None:
+def test_unauthenticated_peer_is_limited_to_small_tls_requests(
+    shared: tuple[RunningServer, Locations],
+) -> None:
     server, _ = shared
     assert server.request(None, "POST", "/v1/pairing/hello", Content_Length="5000").status == 413
     assert server.request(None, "POST", "/v1/pairing/hello", b"[]").status == 400
-    with socket.create_connection((LOOPBACK, server.port), patience(10)) as plain:
-        plain.sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
-        assert b"HTTP" not in read_to_end(plain)
+    with socket.create_connection((LOOPBACK, server.port), patience(10)) as tcp_socket:
+        tcp_socket.sendall(b"GET /metadata/timestamp.json HTTP/1.0\r\n\r\n")
+        assert b"HTTP" not in read_to_end(tcp_socket)
 
 
 # Renewal
@@ -315,20 +325,22 @@ def days_left(server: RunningServer, gateway: Locations) -> int:
     return round((holder.ends_s - server.clock.wall_ns() / 1e9) / DAY_S)
 
 
-def test_the_server_says_when_a_certificate_is_due(server: RunningServer, gateway: Locations) -> None:
+def test_server_signals_when_a_certificate_is_due_for_renewal(
+    server: RunningServer, gateway: Locations
+) -> None:
     server.clock.shift_s = 59 * DAY_S
     assert server.report(gateway).fields["Renew-Certificate"] is None
     assert not renew_certificate(gateway)
     server.clock.shift_s = 61 * DAY_S
-    answer = server.report(gateway)
-    assert (answer.status, answer.fields["Renew-Certificate"]) == (200, "yes")
+    response = server.report(gateway)
+    assert (response.status, response.fields["Renew-Certificate"]) == (200, "yes")
     assert renew_certificate(gateway)
     assert days_left(server, gateway) == 90
     assert server.report(gateway).fields["Renew-Certificate"] is None
 
 
-def test_a_certificate_that_has_ended_gets_a_new_one_and_nothing_else(server: RunningServer) -> None:
-    server.clock.shift_s = -3 * 365 * DAY_S  # so that it has ended for OpenSSL too
+def test_expired_certificate_can_only_be_renewed(server: RunningServer) -> None:
+    server.clock.shift_s = -3 * 365 * DAY_S  # so that OpenSSL also sees the certificate as expired
     gateway = server.pair("pump-7")
     server.clock.shift_s = 0
     assert server.report(gateway).status == server.request(gateway, "GET", TIMESTAMP).status == 401
@@ -341,16 +353,18 @@ def test_a_certificate_from_a_clock_that_was_ahead_works_and_is_replaced(server:
     server.clock.shift_s = 20 * 365 * DAY_S
     gateway = server.pair("pump-7")
     server.clock.shift_s = 0
-    answer = server.report(gateway)
-    assert (answer.status, answer.fields["Renew-Certificate"]) == (200, "yes")
+    response = server.report(gateway)
+    assert (response.status, response.fields["Renew-Certificate"]) == (200, "yes")
     assert renew_certificate(gateway)
     assert days_left(server, gateway) == 90
 
 
-def test_a_gateway_takes_its_server_whatever_its_own_clock_says(
+def test_gateway_accepts_its_server_regardless_of_its_own_clock(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """To a gateway in 1970 or 2045 the server's certificate looks as this one does."""
+    """A gateway whose clock shows 1970 or 2045 sees the server's certificate as out of date,
+    like this one.
+    """
     monkeypatch.setattr(certificates, "_CLOCK_WRONG", certificates.LIFE * 10)
     authority = Authority(tmp_path, ())
     shake_hands(fleet_context(ssl.PROTOCOL_TLS_CLIENT, authority.certificate), authority.context)
@@ -368,9 +382,16 @@ def test_a_gateway_takes_its_server_whatever_its_own_clock_says(
 def test_curl_fetches_resumes_and_checks_in(
     server: RunningServer, gateway: Locations, tmp_path: Path
 ) -> None:
-    def curl(path: str, *words: object) -> str:
-        own = ("--cacert", gateway.authority, "--cert", gateway.certificate, "--key", gateway.signing_key)
-        command = [require("curl"), "-sS", "--noproxy", "*", "-w", " %{http_code}", *own, *words]
+    def curl(path: str, *args: object) -> str:
+        tls_options = (
+            "--cacert",
+            gateway.authority,
+            "--cert",
+            gateway.certificate,
+            "--key",
+            gateway.signing_key,
+        )
+        command = [require("curl"), "-sS", "--noproxy", "*", "-w", " %{http_code}", *tls_options, *args]
         done = subprocess.run(
             [*map(str, command), server.url + path], capture_output=True, text=True, check=False
         )

@@ -1,4 +1,4 @@
-"""`gateway fleet pair`, `admit`, `join` and `leave`, as people type them."""
+"""`gateway fleet pair`, `admit`, `join` and `leave`, as users type them."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ ROOT_ONLY = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to be two 
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory: pytest.TempPathFactory) -> SignedRepository:
-    """With two roots."""
-    made = SignedRepository(tmp_path_factory.mktemp("stick") / "edge-gateway-updates")
-    made.renew("root")
-    made.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="b")
-    return made
+    """A repository with two root versions."""
+    repository = SignedRepository(tmp_path_factory.mktemp("stick") / "edge-gateway-updates")
+    repository.renew("root")
+    repository.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="b")
+    return repository
 
 
 @pytest.fixture
@@ -53,14 +53,14 @@ def well(tmp_path: Path) -> Locations:
     return new_gateway(tmp_path / "well")
 
 
-def say(locations: Locations, *words: object) -> str:
-    command = [*map(str, words), "--state", str(locations.state)]
+def say(locations: Locations, *args: object) -> str:
+    command = [*map(str, args), "--state", str(locations.state)]
     return CliRunner().invoke(fleet, command, catch_exceptions=False).output
 
 
-def join(locations: Locations, source: object, root: bytes, *words: object) -> str:
+def join(locations: Locations, source: object, root: bytes, *args: object) -> str:
     options = ("--group", "wells", "--name", "well-3", "--fingerprint", root_fingerprint(root).upper())
-    return say(locations, "join", source, *options, *words)
+    return say(locations, "join", source, *options, *args)
 
 
 def test_a_gateway_joins_by_stick_and_leaves(repository: SignedRepository, well: Locations) -> None:
@@ -70,7 +70,7 @@ def test_a_gateway_joins_by_stick_and_leaves(repository: SignedRepository, well:
     member = joining.read_member(well)
     assert {path.stat().st_mode & 0o777 for path in (well.signing_key, well.decryption_key)} == {0o600}
 
-    with pytest.raises(FleetError, match="in a fleet already, as well-3"):
+    with pytest.raises(FleetError, match="already in a fleet, as well-3"):
         join(well, stick, repository.root)
     join(well, stick, repository.root, "--again")
     assert joining.read_member(well) == member
@@ -92,13 +92,13 @@ def test_nothing_is_trusted_without_its_fingerprint(repository: SignedRepository
 
 
 @pytest.mark.parametrize(("answer", "joins"), [("y\n", True), ("\n", False)])
-def test_a_person_confirms_the_newest_root(
+def test_user_confirms_the_newest_root(
     repository: SignedRepository, well: Locations, monkeypatch: pytest.MonkeyPatch, answer: str, joins: bool
 ) -> None:
     monkeypatch.setattr("click.testing._NamedTextIOWrapper.isatty", lambda _: True)
-    words = ["join", str(repository.folder), "--group", "wells", "--name", "a", "--state", str(well.state)]
-    said = CliRunner().invoke(fleet, words, input=answer).output
-    assert root_fingerprint((repository.folder / "metadata/2.root.json").read_bytes()) in said
+    args = ["join", str(repository.folder), "--group", "wells", "--name", "a", "--state", str(well.state)]
+    output = CliRunner().invoke(fleet, args, input=answer).output
+    assert root_fingerprint((repository.folder / "metadata/2.root.json").read_bytes()) in output
     assert well.identity.exists() == joins
 
 
@@ -117,7 +117,7 @@ def test_a_new_address_changes_nothing_else(repository: SignedRepository, well: 
     assert trusted_root(well.trust) == repository.root
 
 
-def test_what_is_no_root_leaves_a_member_as_it_was(repository: SignedRepository, well: Locations) -> None:
+def test_invalid_root_leaves_a_member_unchanged(repository: SignedRepository, well: Locations) -> None:
     member = joining.join(well, Identity(gateway="a", group="b"), root=repository.root)
     with pytest.raises(FleetError):
         joining.join(well, Identity(gateway="c", group="d"), root=b"{}")
@@ -126,9 +126,9 @@ def test_what_is_no_root_leaves_a_member_as_it_was(repository: SignedRepository,
 
 @pytest.fixture
 def web_server(repository: SignedRepository, tmp_path: Path) -> Iterator[str]:
-    own = certificates.prepare(tmp_path / "web", ())
+    certificate = certificates.prepare(tmp_path / "web", ())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(own.file, own.key_file)
+    context.load_cert_chain(certificate.file, certificate.key_file)
     handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=repository.folder.parent)
     with http.server.HTTPServer((LOOPBACK, 0), handler) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
@@ -146,7 +146,7 @@ def test_a_gateway_joins_at_a_plain_web_server(
     newest = (repository.folder / "metadata/2.root.json").read_bytes()
     saved = tmp_path / "saved on Windows.pem"
     saved.write_bytes("\ufeffBüro Nord\r\n".encode() + authority.read_bytes().replace(b"\n", b"\r\n"))
-    with pytest.raises(FleetError, match="name its authority with --ca"):
+    with pytest.raises(FleetError, match="specify its CA certificate with --ca"):
         join(well, url, newest)
     with pytest.raises(FleetError, match="status 404"):
         join(well, web_server, newest, "--ca", saved)
@@ -159,14 +159,14 @@ def test_a_gateway_joins_at_a_plain_web_server(
 
 
 def test_pairing_and_renewal_go_through_the_gateways_proxy(server: RunningServer, well: Locations) -> None:
-    asked: list[tuple[str, str]] = []
+    requests: list[tuple[str, str]] = []
 
     class Tunnel(http.server.BaseHTTPRequestHandler):
         def do_CONNECT(self) -> None:
-            asked.append((self.path, self.headers["Proxy-Authorization"]))
-            with socket.create_connection((LOOPBACK, server.port)) as far, suppress(ConnectionError):
+            requests.append((self.path, self.headers["Proxy-Authorization"]))
+            with socket.create_connection((LOOPBACK, server.port)) as target, suppress(ConnectionError):
                 self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
-                other = {far: self.connection, self.connection: far}
+                other = {target: self.connection, self.connection: target}
                 while data := (end := select.select(other, (), ())[0][0]).recv(65536):
                     other[end].sendall(data)
 
@@ -183,11 +183,11 @@ def test_pairing_and_renewal_go_through_the_gateways_proxy(server: RunningServer
             assert renew_certificate(well)
         finally:
             proxy.shutdown()
-    assert asked == [(server.address, "Basic YTpi")] * 2
+    assert requests == [(server.address, "Basic YTpi")] * 2
 
 
 @ROOT_ONLY
-def test_root_follows_no_link_that_the_gateways_user_has_laid(repository: SignedRepository) -> None:
+def test_root_does_not_follow_symlinks_created_by_the_gateway_user(repository: SignedRepository) -> None:
     with tempfile.TemporaryDirectory() as name:
         folder, identity = Path(name), Identity(gateway="a", group="b")
         folder.chmod(0o755)
@@ -207,7 +207,7 @@ def test_root_follows_no_link_that_the_gateways_user_has_laid(repository: Signed
 
 
 @pytest.mark.long
-def test_one_person_runs_pair_and_another_one_admit(server: RunningServer, well: Locations) -> None:
+def test_pair_and_admit_commands_work_together(server: RunningServer, well: Locations) -> None:
     command = [sys.executable, "-m", "gateway.cli.main", "fleet", "pair", server.address, "--name", "well-3"]
     with subprocess.Popen(
         [*command, "--state", well.state], stdout=subprocess.PIPE, text=True, cwd=ROOT
@@ -220,6 +220,6 @@ def test_one_person_runs_pair_and_another_one_admit(server: RunningServer, well:
             assert pair.wait() == 0
         finally:
             pair.kill()
-    assert "well-3 is admitted to the group wells" in admitted
+    assert "well-3 was admitted to the group wells" in admitted
     assert re.search("Its fingerprint is .*", admitted)[0] in paired
     server.check_in(well)

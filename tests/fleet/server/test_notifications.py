@@ -1,4 +1,4 @@
-"""News by webhook and by gRPC stream."""
+"""Notifications by webhook and by gRPC stream."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ MAPS = {"meter.yaml": "a"}
 
 
 class Receiver(http.server.ThreadingHTTPServer):
-    """Takes what is posted to /taken while `status` is 200, and never answers at /silent."""
+    """A webhook receiver that records posts to /taken and responds with `status`.
+
+    It never responds at /silent.
+    """
 
     def __init__(self) -> None:
         self.posts: list[tuple[int, dict[str, str], bytes]] = []
@@ -74,7 +77,7 @@ def receiver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
 
 
 @pytest.mark.interop
-def test_a_webhook_hears_of_news_and_of_a_stop_as_standard_webhooks_verifies(
+def test_webhook_gets_publication_and_stop_signed_per_standard_webhooks(
     receiver: Receiver, tmp_path: Path
 ) -> None:
     require("standardwebhooks")
@@ -88,16 +91,21 @@ def test_a_webhook_hears_of_news_and_of_a_stop_as_standard_webhooks_verifies(
         gateway = server.pair("pump-7")
         number = server.repository.roll_out("maps", "meters", "1", MAPS, policy=Policy(stages=("1",))).number
         until(lambda: server.view().groups, "the publication")
-        until(lambda: server.view().publication in [one["publication"] for one in receiver.taken()], "news")
+        until(
+            lambda: server.view().publication in [message["publication"] for message in receiver.taken()],
+            "news",
+        )
 
         receiver.status = 503
         server.check_in(gateway, updates=(Update(rollout=number, phase="ready"),))
         server.check_in(
             gateway, updates=(Update(rollout=number, phase="failed", attempt=1, reason="no values"),)
         )
-        server.await_trouble("a webhook takes no messages: 127.0.0.1 answers 503")
+        server.await_trouble("webhook delivery failed: 127.0.0.1 returned 503")
         receiver.status = 200
-        (stop,) = until(lambda: [one for one in receiver.taken() if one["event"] == "stopped"], "the stop")
+        (stop,) = until(
+            lambda: [message for message in receiver.taken() if message["event"] == "stopped"], "the stop"
+        )
         until(lambda: not server.view().troubles, "no trouble")
 
     assert (stop["server"], stop["rollout"], stop["title"]) == ("keeper", number, "maps meters 1")
@@ -107,7 +115,7 @@ def test_a_webhook_hears_of_news_and_of_a_stop_as_standard_webhooks_verifies(
     assert len({fields["webhook-id"] for _, fields, body in receiver.posts if b"stopped" in body}) == 1
 
 
-def test_of_the_news_that_waits_only_the_last_is_sent(receiver: Receiver) -> None:
+def test_only_the_latest_queued_publication_is_sent(receiver: Receiver) -> None:
     async def deliver() -> None:
         webhook = webhooks.Webhook(WebhookSettings(url=receiver.url), ShiftedClock())
         for publication in range(1, 500):
@@ -124,7 +132,7 @@ def stream_of(server: RunningServer) -> Address:
     return Address(LOOPBACK, int(server.view().stream.rpartition(":")[2]))
 
 
-def test_the_stream_tells_of_news_until_the_gateway_is_shut_out(tmp_path: Path) -> None:
+def test_stream_notifies_until_the_gateway_is_blocked(tmp_path: Path) -> None:
     import grpc
 
     from gateway.fleet.agent.news_stream import follow_news, watch_news
@@ -138,7 +146,7 @@ def test_the_stream_tells_of_news_until_the_gateway_is_shut_out(tmp_path: Path) 
             following = asyncio.create_task(follow_news(gateway, address, notified.set))
             async with asyncio.timeout(patience(10)), aclosing(watch_news(gateway, address)) as marks:
                 first = await anext(marks)
-                while not notified.is_set():  # the follower may still be connecting
+                while not notified.is_set():  # the subscriber may still be connecting
                     await asyncio.to_thread(server.repository.renew)
                     assert await anext(marks) != first
                 following.cancel()
@@ -147,7 +155,7 @@ def test_the_stream_tells_of_news_until_the_gateway_is_shut_out(tmp_path: Path) 
                     with pytest.raises(grpc.aio.AioRpcError, match="PERMISSION_DENIED"):
                         _ = [mark async for mark in stream]
 
-        server.background.call(listen(), within_s=30)  # grpc.aio works on one loop of a process
+        server.background.call(listen(), within_s=30)  # grpc.aio supports only one event loop per process
 
 
 @pytest.mark.long
@@ -174,16 +182,16 @@ def test_handshakes_overlap_while_the_servers_certificate_is_renewed(
                 if burst % 10 == 0:
                     certificate.unlink(missing_ok=True)
                 while mark not in await asyncio.gather(*(first_mark() for _ in range(8))):
-                    continue  # it listens anew just now
+                    continue  # the listener is restarting
 
         server.background.call(connect_in_bursts(), within_s=40)
         until(certificate.exists, "a new certificate")
 
-        def shows_the_new_one() -> bool:
+        def serves_new_certificate() -> bool:
             with suppress(OSError):
                 return ssl.get_server_certificate((address.host, address.port)) in certificate.read_text()
 
-        until(shows_the_new_one, "the stream has the new certificate")
+        until(serves_new_certificate, "the stream has the new certificate")
 
 
 @pytest.mark.long
@@ -194,9 +202,9 @@ def test_grpcurl_reads_the_stream_with_a_certificate_and_not_without(tmp_path: P
         command = [require("grpcurl"), "-max-time", patience(1), "-cacert", gateway.authority]
         command += ["-import-path", ROOT / "proto", "-proto", "edgegateway/fleet/v1/news_service.proto"]
 
-        def watch(*own: object) -> str:
-            words = [*command, *own, stream_of(server), "edgegateway.fleet.v1.NewsService/Watch"]
-            return subprocess.run(list(map(str, words)), capture_output=True, text=True, check=False).stdout
+        def watch(*tls_options: object) -> str:
+            args = [*command, *tls_options, stream_of(server), "edgegateway.fleet.v1.NewsService/Watch"]
+            return subprocess.run(list(map(str, args)), capture_output=True, text=True, check=False).stdout
 
         mark = server.ask("await-news", seen="")
         assert json.loads(watch("-cert", gateway.certificate, "-key", gateway.signing_key)) == {"mark": mark}

@@ -1,4 +1,4 @@
-"""Pairing over real TLS: with the right code, with wrong ones, and through somebody who stands between."""
+"""Pairing over real TLS: with the correct code, with wrong codes, and through a man in the middle."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def long(value: object) -> object:
 
 
 def with_other_secret(code: PairingCode) -> PairingCode:
-    """One that passes the check for typing errors."""
+    """Return a code with the same public part but another secret, and a valid check character."""
     body = code.public_part + ("22222" if code.characters[6:11] == "11111" else "11111")
     for last in ALPHABET:
         try:
@@ -66,27 +66,27 @@ def test_a_paired_gateway_has_the_root_and_is_known_by_its_keys(server: RunningS
 
     admitted = server.admit(f" {str(pairing.code).lower().replace('-', ' ').replace('0', 'o')}\n")
 
-    own, gateway = pairing.result(), pairing.locations
-    assert (admitted.signing_key, admitted.encryption_key) == (own.signing_key, own.encryption_key)
+    member, gateway = pairing.result(), pairing.locations
+    assert (admitted.signing_key, admitted.encryption_key) == (member.signing_key, member.encryption_key)
     assert server.ask("members", list[Member]) == [admitted]
     assert admitted.admitted_by == "anna"
     assert joining.read_identity(gateway) == Identity(
-        gateway="pump-7", group="plants", url=server.url, is_paired=True, encryption_key=own.encryption_key
+        gateway="pump-7", group="plants", url=server.url, is_paired=True, encryption_key=member.encryption_key
     )
     assert trusted_root(gateway.trust) == server.repository.root
     assert server.check_in(gateway).publication == server.view().publication > 0
     assert server.ask("pairings") == []
-    with pytest.raises(FleetError, match="was used already"):
+    with pytest.raises(FleetError, match="was already used"):
         server.admit(pairing.code)
 
 
-def test_a_wrong_code_has_one_guess_and_both_ends_say_so(server: RunningServer) -> None:
+def test_wrong_code_gets_one_guess_and_both_sides_report_it(server: RunningServer) -> None:
     pairing = server.begin_pairing("pump-7")
     with pytest.raises(FleetError, match="have different codes"):
         server.admit(with_other_secret(pairing.code))
-    with pytest.raises(NotProved, match="has not proved that it knows the code"):
+    with pytest.raises(NotProved, match="did not prove that it knows the code"):
         pairing.result()
-    with pytest.raises(FleetError, match="was used already"):
+    with pytest.raises(FleetError, match="was already used"):
         server.admit(pairing.code)
     assert server.ask("members") == []
     assert joining.read_identity(pairing.locations) is None
@@ -94,7 +94,7 @@ def test_a_wrong_code_has_one_guess_and_both_ends_say_so(server: RunningServer) 
 
 
 @pytest.mark.parametrize("proof", [bytes(32), long(b"")], ids=["wrong proof", "no proof"])
-def test_who_overheard_the_public_part_has_one_guess(
+def test_eavesdropper_with_the_public_part_gets_one_guess(
     server: RunningServer, tmp_path: Path, proof: bytes
 ) -> None:
     code = new_code()
@@ -103,7 +103,7 @@ def test_who_overheard_the_public_part_has_one_guess(
     with ThreadPoolExecutor(1) as person:
         typed = person.submit(server.admit, code)
         until(lambda: server.request(None, "POST", HELLO_PATH, hello).status == 200, "a challenge")
-        assert server.request(None, "POST", HELLO_PATH, hello)[:2] == (403, b"this code was used already\n")
+        assert server.request(None, "POST", HELLO_PATH, hello)[:2] == (403, b"this code was already used\n")
         assert server.request(None, "POST", CONFIRMATION_PATH, confirmation).status == 403
         assert "no pairing" in server.request(None, "POST", CONFIRMATION_PATH, confirmation).text
         with pytest.raises(FleetError, match="have different codes"):
@@ -116,7 +116,7 @@ def test_who_overheard_the_public_part_has_one_guess(
     [b"A\x01" + bytes(31), *map(long, (b"A" + bytes(32), b"A" + b"\xff" * 32, b"B" * 33))],
     ids=range(4),
 )
-def test_a_bad_point_ends_the_pairing_and_not_the_server(
+def test_invalid_curve_point_fails_the_pairing_but_not_the_server(
     server: RunningServer, tmp_path: Path, spake: bytes
 ) -> None:
     code = new_code()
@@ -130,7 +130,9 @@ def test_a_bad_point_ends_the_pairing_and_not_the_server(
 
 @contextmanager
 def relay(server: RunningServer, files: Path, change: Callable[[dict[str, Any]], None]) -> Iterator[str]:
-    """Opens TLS with the certificate in `files`, and passes on what `change` leaves of each message."""
+    """Run a relay that terminates TLS with the certificate in `files` and forwards each message after
+    `change` has edited it.
+    """
 
     def changed(body: bytes) -> bytes:
         if not body.startswith(b"{"):
@@ -142,10 +144,10 @@ def relay(server: RunningServer, files: Path, change: Callable[[dict[str, Any]],
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = changed(self.rfile.read(int(self.headers["Content-Length"])))
-            answer = server.request(None, "POST", self.path, body)
-            self.send_response(answer.status)
+            response = server.request(None, "POST", self.path, body)
+            self.send_response(response.status)
             self.end_headers()
-            self.wfile.write(changed(answer.body))
+            self.wfile.write(changed(response.body))
 
         def log_message(self, *_: object) -> None:
             pass
@@ -163,15 +165,13 @@ def relay(server: RunningServer, files: Path, change: Callable[[dict[str, Any]],
             thread.join()
 
 
-def test_a_man_in_the_middle_is_noticed_though_he_changes_nothing(
-    server: RunningServer, tmp_path: Path
-) -> None:
+def test_passive_man_in_the_middle_is_detected(server: RunningServer, tmp_path: Path) -> None:
     certificates.prepare(tmp_path / "between", ())
     with relay(server, tmp_path / "between", lambda _: None) as url:
         pairing = server.begin_pairing("pump-7", url=url)
-        with pytest.raises(FleetError, match="somebody stands between"):
+        with pytest.raises(FleetError, match="the connection is intercepted"):
             server.admit(pairing.code)
-        with pytest.raises(NotProved, match="a proxy that opens TLS"):
+        with pytest.raises(NotProved, match="a TLS proxy"):
             pairing.result()
     assert server.ask("members") == []
 
@@ -179,23 +179,23 @@ def test_a_man_in_the_middle_is_noticed_though_he_changes_nothing(
 @pytest.mark.parametrize(
     "field", ["signing_key", "admission", *map(long, ("nothing", "gateway", "encryption_key"))]
 )
-def test_even_with_the_servers_certificate_he_can_change_nothing(
+def test_man_in_the_middle_with_the_server_certificate_cannot_alter_messages(
     server: RunningServer, tmp_path: Path, field: str
 ) -> None:
     keys = joining.keys_for_joining(new_gateway(tmp_path / "intruder"))
-    own = {"gateway": "pump-8", "signing_key": keys.signing_key, "encryption_key": keys.encryption_key}
+    forged = {"gateway": "pump-8", "signing_key": keys.signing_key, "encryption_key": keys.encryption_key}
 
     def change(message: dict[str, Any]) -> None:
         if field == "admission" and field in message:
             admission = base64.b64decode(message[field]).replace(b'"plants"', b'"others"')
             message[field] = base64.b64encode(admission).decode()
         elif field in message:
-            message[field] = own[field]
+            message[field] = forged[field]
 
     with relay(server, server.locations.server, change) as url:
         pairing = server.begin_pairing("pump-7", url=url)
-        if field in own:
-            with pytest.raises(FleetError, match="somebody stands between"):
+        if field in forged:
+            with pytest.raises(FleetError, match="the connection is intercepted"):
                 server.admit(pairing.code)
         else:
             server.admit(pairing.code)
@@ -207,7 +207,7 @@ def test_even_with_the_servers_certificate_he_can_change_nothing(
             assert joining.read_identity(pairing.locations) is None
 
 
-def test_strangers_who_wait_keep_nobody_from_pairing(server: RunningServer, tmp_path: Path) -> None:
+def test_pending_unknown_peers_do_not_block_pairing(server: RunningServer, tmp_path: Path) -> None:
     hello = json.loads(hello_of(new_code(), tmp_path / "intruder"))
     with closing(server.connect(None)) as connection:
         for number in range(pairings.SHOWN_MAX + 50):
@@ -218,11 +218,11 @@ def test_strangers_who_wait_keep_nobody_from_pairing(server: RunningServer, tmp_
     server.check_in(server.pair("pump-7"))
 
 
-def test_a_name_is_taken_over_only_when_a_person_says_so(server: RunningServer, gateway: Locations) -> None:
+def test_existing_name_is_reused_only_with_replace(server: RunningServer, gateway: Locations) -> None:
     pairing = server.begin_pairing("pump-7", folder="spare")
     with pytest.raises(FleetError, match=r"belongs to another gateway.*--replace"):
         server.admit(pairing.code)
-    with pytest.raises(FleetError, match="only in capitals"):
+    with pytest.raises(FleetError, match="only in case"):
         server.admit(pairing.code, name="Pump-7")
     with pytest.raises(FleetError, match="found the group 'my plants'"):
         server.admit(pairing.code, "my plants")
@@ -232,25 +232,25 @@ def test_a_name_is_taken_over_only_when_a_person_says_so(server: RunningServer, 
 
     pairing.result()
     server.check_in(pairing.locations)
-    assert server.report(gateway)[:2] == (403, b"another gateway has taken the place of pump-7\n")
+    assert server.report(gateway)[:2] == (403, b"pump-7 was replaced by another gateway\n")
 
 
 @pytest.mark.long
-def test_the_person_chooses_name_and_group_and_a_gateway_keeps_its_keys(server: RunningServer) -> None:
+def test_operator_chooses_name_and_group_and_the_gateway_keeps_its_keys(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="plants")
     until(lambda: server.view().groups, "the publication")
     first = server.begin_pairing("raspberrypi")
     before = server.admit(first.code, " Plants ", name="well-3")
     assert (first.result().gateway, before.group) == ("well-3", "plants")
 
-    again = server.begin_pairing("well-4", folder="raspberrypi")
+    second = server.begin_pairing("well-4", folder="raspberrypi")
     with pytest.raises(FleetError, match="has the key of well-3"):
-        server.admit(again.code)
-    after = server.admit(again.code, "wells", name="well-3")
-    assert (again.result().group, after.encryption_key) == ("wells", before.encryption_key)
+        server.admit(second.code)
+    after = server.admit(second.code, "wells", name="well-3")
+    assert (second.result().group, after.encryption_key) == ("wells", before.encryption_key)
 
 
-def test_a_key_that_is_shut_out_is_not_admitted(server: RunningServer, gateway: Locations) -> None:
+def test_blocked_key_is_not_admitted(server: RunningServer, gateway: Locations) -> None:
     server.ask("shut-out", gateway="pump-7")
     code = new_code()
     hello = hello_of(code, gateway.state)
@@ -261,22 +261,22 @@ def test_a_key_that_is_shut_out_is_not_admitted(server: RunningServer, gateway: 
             typed.result()
 
     joining.leave(gateway)
-    anew = server.begin_pairing("pump-7")
-    server.admit(anew.code, replace="yes")
-    anew.result()
+    new_pairing = server.begin_pairing("pump-7")
+    server.admit(new_pairing.code, replace="yes")
+    new_pairing.result()
     server.check_in(gateway)
 
 
-def test_a_code_ends(server: RunningServer, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pairing_code_expires(server: RunningServer, monkeypatch: pytest.MonkeyPatch) -> None:
     pairing = server.begin_pairing("pump-7", valid_s=0.05)
-    with pytest.raises(FleetError, match="the code has ended"):
+    with pytest.raises(FleetError, match="the pairing code has expired"):
         pairing.result()
     monkeypatch.setattr(pairings, "TYPED_S", 0.05)
-    with pytest.raises(FleetError, match=f"no gateway with the code {pairing.code} has asked"):
+    with pytest.raises(FleetError, match=f"no gateway with the code {pairing.code} connected within"):
         server.admit(pairing.code)
 
 
-def test_no_code_is_shown_where_no_server_answers(server: RunningServer) -> None:
+def test_no_code_is_shown_if_the_server_is_unreachable(server: RunningServer) -> None:
     server.stop()
-    with pytest.raises(SourceUnavailable, match="is not reached: Connection refused"):
+    with pytest.raises(SourceUnavailable, match="cannot reach .*: Connection refused"):
         server.begin_pairing("pump-7")

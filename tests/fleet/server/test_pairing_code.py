@@ -1,4 +1,4 @@
-"""Codes and addresses as people type them."""
+"""Parsing of pairing codes and server addresses as users type them."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ CODE = "10VK-7Q2M-X9D3"
         " 10VK 7Q2M\tX9D3\r\n",
         "IOUK-7Q2M-X9D3",
         "lovk.7q2m_x9d3",
-        "10VK\u20137Q2M\u2014X9D3",  # dashes of a word processor
+        "10VK\u20137Q2M\u2014X9D3",  # dashes from a word processor
         "\ufeff\u201c10VK\u00a07Q2M\u200bX9D3\u201d",  # pasted from a message
-        "\uff11\uff10\uff36\uff2b-7Q2M-X9D3",  # full width
+        "\uff11\uff10\uff36\uff2b-7Q2M-X9D3",  # full-width characters
     ],
 )
 def test_a_code_is_read_however_it_is_typed(typed: str) -> None:
@@ -36,17 +36,17 @@ def test_a_code_is_read_however_it_is_typed(typed: str) -> None:
         ("1" * 5000, "5,000"),
     ],
 )
-def test_what_is_no_code_is_named(typed: str, why: str) -> None:
+def test_invalid_code_is_rejected_with_a_reason(typed: str, why: str) -> None:
     with pytest.raises(FleetError, match=why):
         read_code(typed)
 
 
-def test_each_wrong_character_and_each_swap_is_found_before_it_costs_the_guess() -> None:
+def test_typos_and_swaps_are_detected_before_the_guess_is_used() -> None:
     right = new_code().characters
     assert read_code(right).characters == right
-    wrong = {right[:at] + other + right[at + 1 :] for at in range(LENGTH) for other in ALPHABET}
-    wrong |= {right[:at] + right[at + 1] + right[at] + right[at + 2 :] for at in range(LENGTH - 1)}
-    for typed in wrong - {right}:
+    mistyped = {right[:at] + other + right[at + 1 :] for at in range(LENGTH) for other in ALPHABET}
+    mistyped |= {right[:at] + right[at + 1] + right[at] + right[at + 2 :] for at in range(LENGTH - 1)}
+    for typed in mistyped - {right}:
         with pytest.raises(FleetError, match="typing error"):
             read_code(typed)
 
@@ -65,7 +65,7 @@ def test_the_address_of_a_fleet_server_may_be_short(typed: str, url: str) -> Non
 
 
 @pytest.mark.parametrize("typed", ["", "http://a", "a:99999", "a:0", "a b", "https://u:p@a", "a/v1", "a..b"])
-def test_what_is_no_address_is_refused(typed: str) -> None:
+def test_invalid_address_is_rejected(typed: str) -> None:
     with pytest.raises(FleetError, match="expected"):
         fleet_server_url(typed)
 

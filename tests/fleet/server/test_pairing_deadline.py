@@ -1,4 +1,4 @@
-"""A peer that is not authenticated cannot hold `gateway fleet pair` by sending slowly."""
+"""An unauthenticated peer cannot stall `gateway fleet pair` by sending slowly."""
 
 from __future__ import annotations
 
@@ -23,6 +23,6 @@ def test_a_steady_trickle_does_not_extend_the_deadline(
         client = connection.connection_to(
             f"http://127.0.0.1:{port}", stranger_context(), Locations.of(tmp_path)
         )
-        with closing(client), pytest.raises(TimeoutError, match=r"within 0\.1 s"):  # noqa: PT012 - either may
+        with closing(client), pytest.raises(TimeoutError, match=r"within 0\.1 s"):  # noqa: PT012 - two calls
             client.request("GET", "/")
             client.getresponse().read()

@@ -19,8 +19,8 @@ def test_only_the_removed_users_tokens_are_revoked(server) -> None:
     state = server.locations.state
     for name in ("anna", "bert"):
         UserStore(state).add(name, Role.ADMINISTRATOR)
-        question = Question(action="token-create", by=f"user:{name}", arguments={"group": "plants"})
-        asyncio.run(ask(server.locations.server_socket, question, msgspec.Raw))
+        request = Question(action="token-create", by=f"user:{name}", arguments={"group": "plants"})
+        asyncio.run(ask(server.locations.server_socket, request, msgspec.Raw))
     result = CliRunner().invoke(user, ["remove", "bert", "--state", str(state)])
     assert result.exit_code == 0, result.exception
     assert {view.created_by: view.state for view in listed(server)} == {

@@ -1,4 +1,4 @@
-"""The server notices what changes around it: publications, settings, its own restart."""
+"""The server process handles new publications, changed settings and its own restart."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MAPS = {"meter.yaml": "a"}
 ONE_FIRST = Policy(stages=("1", "all"))
 
 
-def test_a_publication_is_noticed_and_its_turns_outlast_a_restart(
+def test_publication_is_detected_and_its_permits_survive_a_restart(
     server: RunningServer, gateway: Locations
 ) -> None:
     other, before = server.pair("pump-8"), server.check_in(gateway).publication
@@ -48,7 +48,7 @@ def test_a_publication_is_noticed_and_its_turns_outlast_a_restart(
 
 
 @pytest.mark.long
-def test_what_waits_for_approval_is_noticed(server: RunningServer) -> None:
+def test_rollout_awaiting_approval_is_detected(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", MAPS)
     server.repository.require_approval("plants")
     server.repository.roll_out("maps", "meters", "2", MAPS)
@@ -66,7 +66,7 @@ def test_an_older_or_half_copied_repository_changes_no_roll_out(
     newer, rollouts = timestamp.read_bytes(), server.ask("status")["rollouts"]
 
     timestamp.write_bytes(newer[:100])
-    server.await_trouble("timestamp.json is damaged")
+    server.await_trouble("timestamp.json is corrupt")
     timestamp.write_bytes(older)
     server.await_trouble("found publication 1, expected")
     assert server.ask("status")["rollouts"] == rollouts
@@ -75,18 +75,18 @@ def test_an_older_or_half_copied_repository_changes_no_roll_out(
     server.stop()
     server.start()
     server.await_trouble("copy the newest repository here")
-    with pytest.raises(FleetError, match=r"does not serve: .*found publication 1"):
+    with pytest.raises(FleetError, match=r"is not serving: .*found publication 1"):
         server.ask("status")
     timestamp.write_bytes(newer)
     server.await_serving()
     assert server.ask("status")["rollouts"] == rollouts
     shutil.move(folder, tmp_path / "elsewhere")
-    server.await_trouble("No such file or directory. `fleet: server: repository` must name")
+    server.await_trouble("No such file or directory. `fleet: server: repository` must be a folder")
 
 
-def test_it_waits_for_its_port_and_ends_with_its_settings(server: RunningServer) -> None:
-    with socket.create_server((LOOPBACK, 0)) as taken:
-        port = taken.getsockname()[1]
+def test_server_waits_for_its_port_and_exits_when_its_settings_are_removed(server: RunningServer) -> None:
+    with socket.create_server((LOOPBACK, 0)) as occupied:
+        port = occupied.getsockname()[1]
         server.configure(listen=Address(LOOPBACK, port))
         server.await_trouble(f"cannot listen on {LOOPBACK}:{port}")
     server.await_serving()
@@ -97,23 +97,21 @@ def test_it_waits_for_its_port_and_ends_with_its_settings(server: RunningServer)
 
 
 @pytest.mark.long
-def test_it_ends_where_a_restore_has_replaced_its_state(tmp_path: Path) -> None:
+def test_server_exits_if_a_restore_replaces_its_state(tmp_path: Path) -> None:
     server = RunningServer(tmp_path)
     server.locations.server_socket.unlink()
     server.end.exception(patience(10))
-    with pytest.raises(FleetError, match="as by a restore"):
+    with pytest.raises(FleetError, match="for example by a restore"):
         server.close()
 
 
 @pytest.mark.long
-def test_a_second_server_or_one_without_settings_says_why_it_ends(
-    server: RunningServer, tmp_path: Path
-) -> None:
-    for locations, why in (
-        (server.locations, "another fleet server runs"),
-        (Locations.of(tmp_path), "no fleet"),
+def test_second_or_unconfigured_server_exits_with_a_reason(server: RunningServer, tmp_path: Path) -> None:
+    for locations, reason in (
+        (server.locations, "another fleet server is already using"),
+        (Locations.of(tmp_path), "is not a fleet server"),
     ):
-        with pytest.raises(FleetError, match=why):
+        with pytest.raises(FleetError, match=reason):
             asyncio.run(ServerProcess(locations, clock=SystemClock()).run())
     assert server.view().address
 
@@ -127,4 +125,4 @@ def test_a_report_on_a_stick_admits_its_gateway_by_its_fingerprint(
     report = write_report(tmp_path, Report(gateway="well", group="plants", serial=1), locations).read_text()
     assert server.ask("hand-in", report=report) == "unknown"
     assert server.ask("hand-in", report=report, fingerprint=member_fingerprint(member)) == "admitted"
-    assert [one["gateway"] for one in server.ask("reports")] == ["well"]
+    assert [entry["gateway"] for entry in server.ask("reports")] == ["well"]

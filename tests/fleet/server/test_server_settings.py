@@ -1,4 +1,4 @@
-"""From `fleet: server:` in a running gateway to a fleet server that serves."""
+"""From the `fleet: server:` section of a running gateway to a working fleet server."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def write_site(folder: Path, text: str) -> Path:
     return folder
 
 
-def test_the_server_is_told_all_of_its_section(tmp_path: Path) -> None:
+def test_section_is_converted_to_server_settings(tmp_path: Path) -> None:
     settings = server_settings(load(write_site(tmp_path, SITE), kinds()).section(FleetSpec))
     assert settings.cluster == ClusterSettings(name="plant", member=2)
     assert (settings.stream, settings.serves_anybody) == (Address("10.0.0.5", 7444), True)
@@ -56,14 +56,14 @@ def test_the_server_is_told_all_of_its_section(tmp_path: Path) -> None:
         ("hook.secret", "none.secret", "gateway.yaml:10:.*none.secret"),
     ],
 )
-def test_a_fault_of_a_webhook_has_its_line(tmp_path: Path, old: str, new: str, fault: str) -> None:
+def test_webhook_error_is_reported_with_its_line(tmp_path: Path, old: str, new: str, fault: str) -> None:
     with pytest.raises(ConfigError, match=fault):
         load(write_site(tmp_path, SITE.replace(old, new)), kinds())
 
 
 @pytest.mark.long
 @pytest.mark.timeout(180)
-def test_the_gateways_health_tells_of_its_fleet_server(tmp_path: Path) -> None:
+def test_gateway_health_includes_its_fleet_server(tmp_path: Path) -> None:
     server = {"listen": f"{LOOPBACK}:0", "repository": str(tmp_path / "repository")}
     site = {"version": 1, "gateway": {"name": "keeper"}, "http": {"listen": f"{LOOPBACK}:0"}}
     gateway = Gateway(tmp_path / "keeper", {**site, "fleet": {"server": server}})
@@ -75,9 +75,9 @@ def test_the_gateways_health_tells_of_its_fleet_server(tmp_path: Path) -> None:
     with ExitStack() as at_end:
         at_end.callback(gateway.kill)
         gateway.start()
-        until(lambda: "the fleet server does not run" in health(), health)
+        until(lambda: "the fleet server is not running" in health(), health)
         process = at_end.enter_context(fleet_server(gateway))
-        until(lambda: "a folder that `gateway fleet init` made" in health(), health)
+        until(lambda: "a folder that `gateway fleet init` created" in health(), health)
         SignedRepository(tmp_path / "repository")
         client.await_serving()
         client.check_in(client.pair("pump-7"))

@@ -1,4 +1,4 @@
-"""A gateway that has joined a fleet by stick, with just enough of an installer to take its inbox."""
+"""A gateway that has joined a fleet by USB stick, with a minimal installer that processes its inbox."""
 
 import shutil
 
@@ -26,7 +26,7 @@ class OfflineGateway:
         self.serial = 0
 
     def offered(self):
-        """What the installer finds in the inbox."""
+        """Return the verified offers in the inbox."""
         return verify(
             FolderSource(self.locations.inbox),
             self.locations.trust,
@@ -37,15 +37,15 @@ class OfflineGateway:
         ).offers
 
     def install(self):
-        """The files of each tree that the inbox offers, by name."""
-        store, found = FileStore(self.locations.store), {}
+        """Install every offer in the inbox, and return the files of each by name."""
+        store, files_by_name = FileStore(self.locations.store), {}
         for offer in self.offered():
             rollout = offer.rollout
             tree = unpack(offer.manifest.content, store, FolderSource(self.locations.inbox))
             folder = self.locations.programs / rollout.name
             shutil.rmtree(folder, ignore_errors=True)
             store.link(tree, folder)
-            found[rollout.name] = files_in(folder)
+            files_by_name[rollout.name] = files_in(folder)
             self.installed[rollout.name] = Installed(
                 kind=rollout.kind,
                 name=rollout.name,
@@ -56,7 +56,7 @@ class OfflineGateway:
         status = InstallerStatus(installed=tuple(self.installed.values()))
         self.locations.installer_status.write_bytes(msgspec.json.encode(status))
         shutil.rmtree(self.locations.inbox / "pieces", ignore_errors=True)
-        return found
+        return files_by_name
 
     def report(self):
         self.serial += 1

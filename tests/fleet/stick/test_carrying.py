@@ -1,4 +1,4 @@
-"""A stick is made, travels, and is taken into a gateway's inbox."""
+"""Exporting updates to a USB stick and importing them into a gateway's inbox."""
 
 import os
 import re
@@ -52,21 +52,21 @@ def updated(repository, gateway, stick, loaded):
     repository.roll_out("maps", "meters", "2", NEW)
 
 
-def test_a_stick_against_the_last_report_has_only_what_changed(repository, gateway, stick, updated):
-    made = make(repository, stick, reports=[gateway.report()])
-    assert [(one.recipient, one.title) for one in made.cargo] == [("pump-1", "maps meters 2")]
+def test_export_based_on_the_last_report_contains_only_the_changes(repository, gateway, stick, updated):
+    exported = make(repository, stick, reports=[gateway.report()])
+    assert [(item.recipient, item.title) for item in exported.cargo] == [("pump-1", "maps meters 2")]
     assert sum(path.stat().st_size for path in stick.rglob("pieces/*/*")) < 1000
     import_stick(stick, gateway.locations)
     assert gateway.install() == {"meters": NEW}
-    assert make(repository, stick, reports=[gateway.report()]).cargo[0].left_out == "it is installed"
+    assert make(repository, stick, reports=[gateway.report()]).cargo[0].left_out == "already installed"
 
 
-def test_a_stick_for_another_gateway_is_refused_until_the_whole_is_added(
+def test_stick_for_another_gateway_is_rejected_until_a_full_export(
     tmp_path, repository, gateway, stick, updated
 ):
     other = OfflineGateway(tmp_path / "other", repository, "pump-2")
     make(repository, stick, reports=[gateway.report()])
-    with pytest.raises(UpdateRefused, match=r"lacks a part of maps meters 2.*export --group plants"):
+    with pytest.raises(UpdateRefused, match=r"is missing part of maps meters 2.*export --group plants"):
         import_stick(stick, other.locations)
     assert not (other.locations.inbox / "metadata").exists()
     make(repository, stick, groups=["plants"])
@@ -74,9 +74,7 @@ def test_a_stick_for_another_gateway_is_refused_until_the_whole_is_added(
     assert other.install() == {"meters": NEW}
 
 
-def test_a_stick_has_the_pieces_of_the_chosen_group_only_and_drops_what_is_replaced(
-    repository, stick, loaded
-):
+def test_export_has_only_the_chosen_group_and_drops_superseded_pieces(repository, stick, loaded):
     old = largest_piece(stick)
     repository.roll_out("maps", "meters", "2", {"meter.yaml": noise(3, 5000)})
     repository.roll_out("maps", "wards", "1", {"bed.yaml": noise(4, 90_000)}, to="clinics")
@@ -90,19 +88,21 @@ def test_a_stick_has_the_pieces_of_the_chosen_group_only_and_drops_what_is_repla
         make(repository, stick, groups=["Plants"])
 
 
-def test_what_does_not_fit_a_gateway_is_named_and_holds_nothing_else_back(repository, gateway, stick, loaded):
+def test_incompatible_update_is_reported_and_does_not_block_others(repository, gateway, stick, loaded):
     repository.roll_out("firmware", "board", "1", {"image": b"1"}, needs=Needs(machine="riscv64"))
     repository.roll_out(
         "configuration", "site", "1", {"a": b"1"}, encrypt_for={"b": gateway.member.encryption_key}
     )
-    left_out = {one.title: one.left_out for one in make(repository, stick, reports=[gateway.report()]).cargo}
-    assert "is made for riscv64" in left_out["firmware board 1"]
-    assert left_out["configuration site 1"] == "it has nothing for this gateway"
+    left_out = {
+        item.title: item.left_out for item in make(repository, stick, reports=[gateway.report()]).cargo
+    }
+    assert "is built for riscv64" in left_out["firmware board 1"]
+    assert left_out["configuration site 1"] == "it does not include this gateway"
     assert len(import_stick(stick, gateway.locations).offers) == 3
     assert largest_piece(gateway.locations.inbox).stat().st_size > 100_000
 
 
-def test_a_stick_as_people_copy_it(repository, gateway, stick, loaded):
+def test_manually_copied_stick_with_renamed_and_extra_files_is_imported(repository, gateway, stick, loaded):
     moved = gateway.locations.sticks / "sda1" / "Neuer Ordner" / "für Pumpwerk" / f"{FOLDER_NAME} (2)"
     for name, data in files_in(loaded).items():
         path = moved / name.upper()
@@ -120,20 +120,20 @@ def test_a_stick_as_people_copy_it(repository, gateway, stick, loaded):
     assert gateway.install() == {"meters": NEW}
 
 
-def test_no_updates_an_archive_and_two_folders_are_told_apart(gateway, stick, loaded):
+def test_no_updates_an_archive_and_two_folders_give_different_errors(gateway, stick, loaded):
     shutil.copytree(loaded, stick / "old" / FOLDER_NAME)
-    with pytest.raises(FleetError, match=r"found updates in .* and in .*old.*: name it"):
+    with pytest.raises(FleetError, match=r"found updates in .* and in .*old.*: specify which"):
         import_stick(stick, gateway.locations)
-    with pytest.raises(FleetError, match=r"found no updates.*`gateway fleet export` makes it"):
+    with pytest.raises(FleetError, match=r"found no updates.*create it with `gateway fleet export`"):
         import_stick(loaded / "pieces", gateway.locations)
     (loaded / "pieces" / f"{FOLDER_NAME}.zip").touch()
     with pytest.raises(FleetError, match="unpack the archive"):
         import_stick(loaded / "pieces", gateway.locations)
-    with pytest.raises(FleetError, match="cannot be read: No such file"):
+    with pytest.raises(FleetError, match="cannot read .*: No such file"):
         import_stick(stick / "typo", gateway.locations)
 
 
-def test_names_that_windows_and_fat_cannot_hold_get_others(repository, gateway, stick):
+def test_names_that_are_invalid_on_windows_and_fat_are_escaped(repository, gateway, stick):
     repository.roll_out("maps", "AUX", "2.", OLD)
     make(repository, stick)
     names = [path.name for path in stick.rglob("*")]
@@ -195,7 +195,7 @@ def _is_imported(stick, gateway):
     try:
         import_stick(stick, gateway.locations)
     except SourceUnavailable as error:
-        assert "was the stick pulled out?" in str(error)  # noqa: PT017 - it may also succeed
+        assert "was the stick unplugged?" in str(error)  # noqa: PT017 - it may also succeed
         return False
     return True
 
@@ -209,14 +209,14 @@ def flip_last_bit(path):
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (flip_last_bit, "the stick is damaged: .* is altered"),
-        (lambda path: os.truncate(path, 4096), "the stick is damaged: .* is cut short"),
-        (lambda path: os.truncate(path, 1 << 24), "the stick is damaged: .* found more than"),
-        (lambda path: path.unlink(), "It was not copied whole"),
-        (lambda path: (path.unlink(), os.mkfifo(path)), "found no plain file"),
+        (flip_last_bit, "the stick is corrupt: .* was altered"),
+        (lambda path: os.truncate(path, 4096), "the stick is corrupt: .* is truncated"),
+        (lambda path: os.truncate(path, 1 << 24), "the stick is corrupt: .* found more than"),
+        (lambda path: path.unlink(), "It was copied incompletely"),
+        (lambda path: (path.unlink(), os.mkfifo(path)), "not a regular file"),
     ],
 )
-def test_a_damaged_stick_is_refused_and_the_next_export_mends_it(
+def test_corrupt_stick_is_rejected_and_the_next_export_repairs_it(
     repository, gateway, stick, loaded, spoil, words
 ):
     spoil(largest_piece(stick))
@@ -228,30 +228,28 @@ def test_a_damaged_stick_is_refused_and_the_next_export_mends_it(
     assert gateway.install() == {"meters": OLD}
 
 
-def test_an_older_stick_does_not_replace_what_waits_in_the_inbox(
-    tmp_path, repository, gateway, stick, loaded
-):
+def test_older_stick_does_not_replace_a_pending_update(tmp_path, repository, gateway, stick, loaded):
     older = shutil.copytree(loaded, tmp_path / "older")
     repository.roll_out("maps", "meters", "2", NEW)
     make(repository, stick)
     import_stick(stick, gateway.locations)
-    with pytest.raises(UpdateRefused, match="older than what this gateway has seen"):
+    with pytest.raises(UpdateRefused, match="older than one that this gateway has already seen"):
         import_stick(older, gateway.locations)
     assert gateway.install() == {"meters": NEW}
 
 
-def test_a_stick_of_another_fleet_is_refused(tmp_path, gateway, stick):
+def test_stick_from_another_fleet_is_rejected(tmp_path, gateway, stick):
     other = SignedRepository(tmp_path / "other")
     other.roll_out("maps", "meters", "1", OLD)
     make(other, stick)
-    with pytest.raises(UpdateRefused, match="wrong or too few signatures"):
+    with pytest.raises(UpdateRefused, match="invalid or too few signatures"):
         import_stick(stick, gateway.locations)
     assert not files_in(gateway.locations.inbox)
-    with pytest.raises(FleetError, match="has updates of another repository"):
+    with pytest.raises(FleetError, match="contains updates from a different repository"):
         make(gateway.repository, stick)
 
 
-def test_a_gateway_without_a_clock_and_with_an_old_root_takes_a_stick(repository, gateway, stick):
+def test_gateway_with_an_unset_clock_and_an_old_root_imports_a_stick(repository, gateway, stick):
     repository.renew("root")
     repository.renew("root")
     repository.roll_out("maps", "meters", "1", OLD)
@@ -260,9 +258,9 @@ def test_a_gateway_without_a_clock_and_with_an_old_root_takes_a_stick(repository
     assert gateway.install() == {"meters": OLD}
 
 
-def test_a_gateway_with_a_full_disk_refuses_a_stick(gateway, stick, loaded, monkeypatch):
+def test_gateway_with_a_full_disk_rejects_a_stick(gateway, stick, loaded, monkeypatch):
     monkeypatch.setattr(RealFileSystem, "free_bytes", lambda *_: 1 << 20)
-    with pytest.raises(UpdateRefused, match="the disk is too full"):
+    with pytest.raises(UpdateRefused, match="not enough disk space"):
         import_stick(stick, gateway.locations)
     assert not files_in(gateway.locations.inbox)
 
@@ -274,9 +272,7 @@ def test_an_expired_repository_is_not_exported(repository, stick):
     assert not list(stick.iterdir())
 
 
-def test_a_stick_that_keeps_other_bytes_still_offers_the_earlier_export(
-    repository, gateway, stick, loaded, monkeypatch
-):
+def test_failed_read_back_leaves_the_earlier_export_usable(repository, gateway, stick, loaded, monkeypatch):
     repository.roll_out("maps", "meters", "2", NEW)
     before = set(stick.rglob("pieces/*/*"))
 
@@ -284,17 +280,17 @@ def test_a_stick_that_keeps_other_bytes_still_offers_the_earlier_export(
         os.truncate(min(set(stick.rglob("pieces/*/*")) - before), 1)
 
     monkeypatch.setattr(exporting, "sync_file_system", lose_a_piece)
-    with pytest.raises(FleetError, match="take another stick"):
+    with pytest.raises(FleetError, match="use another stick"):
         make(repository, stick)
     import_stick(stick, gateway.locations)
     assert gateway.install() == {"meters": OLD}
 
 
-def test_export_removes_nothing_from_a_folder_that_it_did_not_make(repository, stick):
+def test_export_removes_nothing_from_a_folder_that_it_did_not_create(repository, stick):
     repository.roll_out("maps", "meters", "1", OLD)
     copy = shutil.copytree(repository.folder, stick / FOLDER_NAME)
     before = files_in(copy)
-    with pytest.raises(FleetError, match="was not made by `gateway fleet export`"):
+    with pytest.raises(FleetError, match="was not created by `gateway fleet export`"):
         make(repository, stick)
     assert files_in(copy) == before
 

@@ -1,4 +1,4 @@
-"""A roll-out that was stopped or sent back is not exported to a stick without notice."""
+"""A roll-out that was stopped or rolled back is not exported to a stick without a warning."""
 
 from contextlib import closing
 
@@ -11,19 +11,19 @@ from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import RunningServer
 
 
-def test_export_refuses_what_the_fleet_server_holds_back(tmp_path, stick):
+def test_export_rejects_a_stopped_or_rolled_back_rollout(tmp_path, stick):
     repository = SignedRepository(tmp_path / "repository")
     repository.roll_out("maps", "meters", "1", {"meter.yaml": "tags: {}\n"})
 
     def export(state, *options):
-        words = ["export", str(repository.folder), str(stick), "--state", str(state), *options]
-        return CliRunner().invoke(fleet, words, catch_exceptions=False).output
+        args = ["export", str(repository.folder), str(stick), "--state", str(state), *options]
+        return CliRunner().invoke(fleet, args, catch_exceptions=False).output
 
     with closing(RunningServer(tmp_path, repository=repository)) as server:
-        for action, words in (("stop", "is stopped"), ("return", "sent back")):
+        for action, message in (("stop", "is stopped"), ("return", "rolled back")):
             server.ask(action, rollout="1", why="wrong scale")
-            with pytest.raises(FleetError, match=rf"roll-out 1 \(maps meters 1\) .*{words} .*wrong scale"):
+            with pytest.raises(FleetError, match=rf"roll-out 1 \(maps meters 1\) .*{message} .*wrong scale"):
                 export(server.locations.state)
         assert list(stick.iterdir()) == []
         assert "warning: roll-out 1 (maps meters 1)" in export(server.locations.state, "--force")
-    assert "Not checked whether a roll-out was stopped" in export(tmp_path / "elsewhere")
+    assert "Could not check whether a roll-out was stopped" in export(tmp_path / "elsewhere")

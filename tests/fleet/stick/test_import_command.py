@@ -35,7 +35,10 @@ MAPS = {"meters/acme-meter.yaml": MAP.format(address=100)}
 
 @pytest.fixture
 def site(make_gateway, config, repository):  # noqa: F811
-    """A gateway without a server, whose installer starts when it is asked, as by its path unit."""
+    """A gateway without a server.
+
+    Its installer starts when a request file appears, as with the systemd path unit.
+    """
     gateway = make_gateway(config | {"fleet": {"stick": "automatic"}})
     site = JoinedGateway(gateway.state, repository)
     start(gateway)
@@ -59,10 +62,10 @@ def carry(repository, stick, site, *options):
     return run_import(site, stick, *options)
 
 
-def run_import(site, *words):
+def run_import(site, *args):
     command = [sys.executable, "-m", "gateway.cli.main", "fleet", "import", "--state", site.locations.state]
     done = subprocess.run(
-        [*command, *words], capture_output=True, text=True, cwd=ROOT, timeout=patience(120), check=False
+        [*command, *args], capture_output=True, text=True, cwd=ROOT, timeout=patience(120), check=False
     )
     print(done.stdout, done.stderr)
     return done.returncode, done.stdout + done.stderr
@@ -70,17 +73,21 @@ def run_import(site, *words):
 
 def runs(stick):
     return {
-        f"{one.name} {one.version}" for each in read_reports(stick).reports for one in each.report.installed
+        f"{entry.name} {entry.version}"
+        for signed in read_reports(stick).reports
+        for entry in signed.report.installed
     }
 
 
-def test_a_technician_sees_each_update_kept_waiting_or_refused(repository, stick, site):
+def test_import_shows_each_update_as_kept_waiting_or_rejected(repository, stick, site):
     assert "found no stick with updates" in run_import(site)[1]
     repository.roll_out("maps", "acme", "1", MAPS, policy=Policy(watch_s=3, stages=("1", "all")))
-    code, said = carry(repository, stick, site)
+    code, output = carry(repository, stick, site)
     assert code == 0
     assert re.search(
-        r"acme 1 runs on trial.*acme 1 is kept\nThe stick has this gateway's report", said, re.DOTALL
+        r"acme 1 is on probation.*acme 1 was kept\nThis gateway's report was written to the stick",
+        output,
+        re.DOTALL,
     )
     assert "acme 1" in runs(stick)
     assert not list(site.locations.agent.glob("stick-copy-*"))
@@ -89,24 +96,24 @@ def test_a_technician_sees_each_update_kept_waiting_or_refused(repository, stick
     repository.roll_out(
         "maps", "acme", "2", MAPS | {"NOTES.md": "2"}, policy=Policy(watch_s=1, windows=(later,))
     )
-    code, said = carry(repository, stick, site)
-    assert (code, "acme 2 waits" in said, "acme 1" in runs(stick)) == (0, True, True)
-    code, said = run_import(site, stick, "--now")
-    assert (code, "acme 2 is kept" in said, "acme 2" in runs(stick)) == (0, True, True)
+    code, output = carry(repository, stick, site)
+    assert (code, "acme 2 waits" in output, "acme 1" in runs(stick)) == (0, True, True)
+    code, output = run_import(site, stick, "--now")
+    assert (code, "acme 2 was kept" in output, "acme 2" in runs(stick)) == (0, True, True)
 
     repository.roll_out("configuration", "plant", "3", {"gateway.yaml": "devices: 7"}, policy=BRIEF)
     export(repository.folder, stick, now_ms=repository.now_ms)
     for piece in stick.rglob("pieces/*/*"):
         os.truncate(piece, 1)
-    code, said = run_import(site, stick)
-    assert (code, "the stick is damaged" in said) == (1, True)
-    code, said = carry(repository, stick, site)
+    code, output = run_import(site, stick)
+    assert (code, "the stick is corrupt" in output) == (1, True)
+    code, output = carry(repository, stick, site)
     assert code == 1
-    assert re.search(r"configuration plant 3 is refused: .*\n  gateway\.yaml:1", said)
-    assert "refused" in {one.phase for one in read_reports(stick).reports[0].report.updates}
+    assert re.search(r"configuration plant 3 was rejected: .*\n  gateway\.yaml:1", output)
+    assert "refused" in {update.phase for update in read_reports(stick).reports[0].report.updates}
 
 
-def test_a_stick_installs_by_itself_and_another_moves_the_gateway(repository, stick, site):
+def test_stick_installs_automatically_and_another_moves_the_gateway(repository, stick, site):
     repository.roll_out("maps", "acme", "1", MAPS, policy=BRIEF)
     export(repository.folder, stick, now_ms=repository.now_ms)
     site.locations.sticks.mkdir()
@@ -116,5 +123,5 @@ def test_a_stick_installs_by_itself_and_another_moves_the_gateway(repository, st
 
     repository.move(site.locations.state.name, source="plants", destination="pumps")
     repository.roll_out("maps", "acme", "2", MAPS | {"NOTES.md": "2"}, to="pumps", policy=BRIEF)
-    code, said = carry(repository, stick, site)
-    assert (code, "has moved to the group pumps" in said, "acme 2" in runs(stick)) == (0, True, True)
+    code, output = carry(repository, stick, site)
+    assert (code, "has moved to the group pumps" in output, "acme 2" in runs(stick)) == (0, True, True)

@@ -38,31 +38,31 @@ def part(number, at=None, below=()):
         ),
         (disk(part(1, at="/media/pi/STICK")), [], "/dev/sda1 is in use at /media/pi/STICK"),
         (disk(part(1)), ["/dev/sda1"], "/dev/sda1 is in /etc/fstab"),
-        (disk(), [], "it is gone"),
+        (disk(), [], "the device has disappeared"),
     ],
 )
 def test_only_a_stick_that_nothing_else_uses_is_mounted(found, in_fstab, reason):
     assert why_left_alone("/dev/sda1", (found,), in_fstab, STICKS) == reason
 
 
-def test_a_gateway_that_takes_no_sticks_mounts_none(gateway):
+def test_no_stick_is_mounted_if_sticks_are_disabled(gateway):
     gateway.locations.settings.write_bytes(msgspec.json.encode(FleetSettings(stick="never")))
-    assert "says `fleet: stick: never`" in mount_stick(Path("/dev/no-such-stick"), gateway.locations)
+    assert "has `fleet: stick: never`" in mount_stick(Path("/dev/no-such-stick"), gateway.locations)
 
 
 @pytest.mark.interop
-def test_systemd_finds_nothing_wrong_with_the_unit_that_the_rule_names(tmp_path):
+def test_unit_named_by_the_udev_rule_passes_systemd_analyze(tmp_path):
     assert '"edge-gateway-stick@%k.service"' in (SYSTEMD / "edge-gateway-stick.rules").read_text()
     unit = tmp_path / "edge-gateway-stick@sda1.service"
     text = (SYSTEMD / "edge-gateway-stick@.service").read_text()
     unit.write_text(text.replace("/opt/edge-gateway/bin/gateway", sys.executable))
-    found = subprocess.run(
+    result = subprocess.run(
         [require("systemd-analyze"), "verify", "--man=no", unit], capture_output=True, check=False
     )
-    assert (found.returncode, found.stdout, found.stderr) == (0, b"", b"")
+    assert (result.returncode, result.stdout, result.stderr) == (0, b"", b"")
 
 
-# In a mount namespace of its own, where exFAT comes from FUSE: not every kernel has it.
+# Runs in a separate mount namespace, with exFAT from FUSE because not every kernel supports it.
 STORY = """
 set -eu
 mount -t overlay -o lowerdir=helpers:/usr/sbin overlay /usr/sbin
@@ -96,7 +96,7 @@ print("serial", reports.read_reports(found).reports[0].report.serial)'
 
 @pytest.mark.interop
 @pytest.mark.long
-def test_a_real_exfat_stick_is_mounted_only_with_updates_and_carries_both_ways(tmp_path, repository, gateway):
+def test_real_exfat_stick_mounts_only_with_updates_and_receives_reports(tmp_path, repository, gateway):
     helper = require("exfat-fuse")
     if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
         pytest.skip("needs root and loop devices")
@@ -126,7 +126,7 @@ def test_a_real_exfat_stick_is_mounted_only_with_updates_and_carries_both_ways(t
     finally:
         subprocess.run(["losetup", "--detach", device], check=True)
     assert done.returncode == 0, done.stdout + done.stderr
-    for words in (
+    for message in (
         "found no file system",
         "it has no updates",
         "is in use at",
@@ -134,9 +134,9 @@ def test_a_real_exfat_stick_is_mounted_only_with_updates_and_carries_both_ways(t
         "mode 600",
         "serial 2",
     ):
-        assert words in done.stdout
-    # exfat-fuse drops some options, so they are read where it gets them.
-    *_, looking, last = (set(line.split(",")) for line in (tmp_path / "options").read_text().splitlines())
-    assert {"ro", "nosuid", "nodev", "noexec"} <= looking
+        assert message in done.stdout
+    # exfat-fuse drops some options, so they are recorded from its command line.
+    *_, probing, last = (set(line.split(",")) for line in (tmp_path / "options").read_text().splitlines())
+    assert {"ro", "nosuid", "nodev", "noexec"} <= probing
     assert {"rw", "nosuid", "nodev", "noexec"} <= last
     assert gateway.install() == {"AUX": {"a.yaml": b"a"}}

@@ -1,4 +1,4 @@
-"""Reports on a stick: written at a gateway, and handed in at a real fleet server."""
+"""Reports on a USB stick: written by a gateway and submitted to a real fleet server."""
 
 import shutil
 from contextlib import closing
@@ -40,8 +40,8 @@ def folder(repository, stick):
     return export(repository.folder, stick, now_ms=repository.now_ms).folder
 
 
-def run(*words, state):
-    result = CliRunner().invoke(fleet, [*map(str, words), "--state", str(state)], catch_exceptions=False)
+def run(*args, state):
+    result = CliRunner().invoke(fleet, [*map(str, args), "--state", str(state)], catch_exceptions=False)
     return result.exit_code, result.output
 
 
@@ -52,22 +52,23 @@ def test_a_gateway_that_joined_by_stick_is_admitted_by_its_fingerprint(server, g
     import_stick(stick, gateway.locations)
     gateway.install()
     write_report(folder, gateway.report(), gateway.locations)
-    code, said = hand_in()
-    assert (code, "pump-1: the server does not know this gateway" in said) == (1, True)
-    assert member_fingerprint(gateway.member) not in said  # or nobody would compare it
-    code, said = hand_in("--admit", "0000-1111")
-    assert (code, "found no report with the fingerprint '0000-1111'" in said) == (1, True)
-    with pytest.raises(FleetError, match="pump-1 is not admitted"):
+    code, output = hand_in()
+    assert (code, "pump-1: the gateway is not registered with the server" in output) == (1, True)
+    # otherwise the operator would copy it instead of comparing it
+    assert member_fingerprint(gateway.member) not in output
+    code, output = hand_in("--admit", "0000-1111")
+    assert (code, "found no report with the fingerprint '0000-1111'" in output) == (1, True)
+    with pytest.raises(FleetError, match="pump-1 was not admitted"):
         server.ask("hand-in", report=read_reports(stick).reports[0].text, fingerprint="")
     assert server.ask("members") == []
 
     typed = f" {member_fingerprint(gateway.member).upper().replace('-', ' ')} "
     assert hand_in("--admit", typed) == (
         0,
-        "pump-1: admitted to the group plants, and taken; it runs maps meters 1\n",
+        "pump-1: admitted to the group plants; report accepted; it runs maps meters 1\n",
     )
     assert server.ask("members", list[Member])[0].encryption_key == gateway.member.encryption_key
-    assert hand_in() == (0, "pump-1: the server has this report already, or a newer one\n")
+    assert hand_in() == (0, "pump-1: the server already has this report, or a newer one\n")
     write_report(folder, gateway.report(), gateway.locations)
     assert hand_in() == (0, "pump-1: taken; it runs maps meters 1\n")
     assert [report.serial for report in server.ask("reports", list[Report])] == [2]
@@ -83,8 +84,8 @@ def test_another_machine_cannot_report_under_a_known_name(
     run("hand-in", stick, "--admit", member_fingerprint(gateway.member), state=server.locations.state)
     twin = OfflineGateway(tmp_path / "twin", repository)
     write_report(folder, replace(twin.report(), serial=9), twin.locations)
-    code, said = run("hand-in", stick, state=server.locations.state)
-    assert (code, "knows a gateway of this name with another key" in said) == (1, True)
+    code, output = run("hand-in", stick, state=server.locations.state)
+    assert (code, "a gateway with this name is registered with a different key" in output) == (1, True)
     assert [report.serial for report in server.ask("reports", list[Report])] == [1]
 
 
@@ -98,7 +99,7 @@ def test_export_takes_the_last_report_from_the_stick_or_from_the_server(
             .split()
         )
 
-    with pytest.raises(FleetError, match="found no report of 'pump-1' on the stick or at the fleet server"):
+    with pytest.raises(FleetError, match="found no report from 'pump-1' on the stick or on the fleet server"):
         carried(server.locations.state)
     import_stick(stick, gateway.locations)
     gateway.install()
@@ -112,7 +113,7 @@ def test_export_takes_the_last_report_from_the_stick_or_from_the_server(
     assert carried(server.locations.state) == from_stick
 
 
-def test_reports_are_found_as_people_copy_them_and_changed_ones_are_named(tmp_path, gateway, stick, folder):
+def test_manually_copied_reports_are_found_and_modified_ones_are_reported(tmp_path, gateway, stick, folder):
     path = write_report(folder, gateway.report(), gateway.locations)
     first = path.read_bytes()
     write_report(folder, gateway.report(), gateway.locations)
@@ -123,26 +124,26 @@ def test_reports_are_found_as_people_copy_them_and_changed_ones_are_named(tmp_pa
     path.with_name("cut.json").write_bytes(first[:100])
     path.with_name("long.json").write_bytes(bytes(300_000))
     reports = path.parent.rename(folder / "REPORTS")
-    for place in (stick, folder, reports, shutil.copytree(reports, tmp_path / "from the mail")):
-        found = read_reports(place)
-        assert [one.report.serial for one in found.reports] == [2]
-        changed, cut, long = found.faults
-        assert "changed.json: the report of pump-1 was changed after it was signed" in changed
+    for location in (stick, folder, reports, shutil.copytree(reports, tmp_path / "from the mail")):
+        result = read_reports(location)
+        assert [signed.report.serial for signed in result.reports] == [2]
+        changed, cut, long = result.faults
+        assert "changed.json: the report from pump-1 was changed after it was signed" in changed
         assert "cut.json: found no signed report" in cut
         assert "long.json: found more than 260,096 bytes" in long
 
 
-def test_a_gateway_cannot_sign_for_another_and_no_report_is_left_where_a_stick_was(gateway, folder):
+def test_report_for_another_gateway_or_to_a_removed_stick_fails(gateway, folder):
     path = write_report(folder, replace(gateway.report(), gateway="pump-2"), gateway.locations)
-    with pytest.raises(FleetError, match="found a report of pump-2 with the key of pump-1"):
+    with pytest.raises(FleetError, match="found a report from pump-2 with the key of pump-1"):
         open_report(path.read_bytes())
     shutil.rmtree(folder)
-    with pytest.raises(FleetError, match="the report cannot be written to"):
+    with pytest.raises(FleetError, match="cannot write the report to"):
         write_report(folder, gateway.report(), gateway.locations)
     assert not folder.exists()
 
 
 @given(st.binary(max_size=60).map(lambda data: b'{"signature":"","signed":' + data) | st.binary(max_size=60))
-def test_any_other_bytes_are_refused(data):
+def test_arbitrary_bytes_are_rejected(data):
     with pytest.raises(FleetError):
         open_report(data)

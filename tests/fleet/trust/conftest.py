@@ -14,14 +14,14 @@ from tests.fleet.trust.gateways import METER, TODAY_MS, TrustingGateway
 
 @pytest.fixture(scope="session")
 def original(tmp_path_factory: pytest.TempPathFactory) -> SignedRepository:
-    made = SignedRepository(tmp_path_factory.mktemp("original") / "repository", now_ms=TODAY_MS)
-    made.roll_out("maps", "meters", "1.4", METER)
-    return made
+    repository = SignedRepository(tmp_path_factory.mktemp("original") / "repository", now_ms=TODAY_MS)
+    repository.roll_out("maps", "meters", "1.4", METER)
+    return repository
 
 
 @pytest.fixture
 def repository(tmp_path: Path, original: SignedRepository) -> SignedRepository:
-    """With maps meters 1.4, published to plants."""
+    """A repository in which maps meters 1.4 is published to the group `plants`."""
     return original.copy(tmp_path / "repository")
 
 
@@ -32,18 +32,21 @@ def gateway(tmp_path: Path, repository: SignedRepository) -> TrustingGateway:
 
 @pytest.fixture
 def engineer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Engineer:
-    """In an empty folder, without keys."""
+    """An engineer who works in an empty folder and has no keys."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
-    monkeypatch.setenv("SSL_CERT_FILE", "")  # `add` sets it for its process: this takes it back
-    made = Engineer(tmp_path)
-    monkeypatch.setattr(repository_options, "time", SimpleNamespace(time_ns=lambda: made.now_ms * 1_000_000))
-    return made
+    # `add` sets this variable for its process; monkeypatch restores it
+    monkeypatch.setenv("SSL_CERT_FILE", "")
+    engineer = Engineer(tmp_path)
+    monkeypatch.setattr(
+        repository_options, "time", SimpleNamespace(time_ns=lambda: engineer.now_ms * 1_000_000)
+    )
+    return engineer
 
 
 @pytest.fixture
 def publisher(engineer: Engineer, original: SignedRepository) -> Engineer:
-    """With all keys of `repo`, which is as `repository`."""
+    """An engineer who has all keys of `repo`, which has the same content as the `repository` fixture."""
     shutil.copytree(original.folder, "repo")
     shutil.copytree(original.keys, engineer.keys)
     return engineer

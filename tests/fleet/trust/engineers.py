@@ -1,4 +1,4 @@
-"""Somebody who types `gateway fleet …` in a folder that has the repository `repo`."""
+"""A simulated user who runs `gateway fleet …` in a folder that contains the repository `repo`."""
 
 from __future__ import annotations
 
@@ -30,52 +30,59 @@ class Engineer:
         self.now_ms = TODAY_MS
 
     def run(self, line: str) -> str:
-        """What it prints. `approve` without options of its own confirms the first change that waits."""
-        words = shlex.split(line)
-        if words[0] == "approve" and not {"--code", "--unpack"} & set(words):
-            words += ["--code", self.codes()[0]]
-        return CliRunner().invoke(fleet, words, catch_exceptions=False, standalone_mode=False).output
+        """Run a command and return its output.
+
+        `approve` without `--code` or `--unpack` confirms the first pending change.
+        """
+        args = shlex.split(line)
+        if args[0] == "approve" and not {"--code", "--unpack"} & set(args):
+            args += ["--code", self.codes()[0]]
+        return CliRunner().invoke(fleet, args, catch_exceptions=False, standalone_mode=False).output
 
     def refusal(self, line: str) -> str:
-        """Why it is refused. The publication must be the same afterwards."""
+        """Run a command that must fail, and return its error message.
+
+        Check that the publication is unchanged.
+        """
         timestamp = self.folder / "repo/metadata/timestamp.json"
         before = timestamp.exists() and timestamp.read_bytes()
-        found = CliRunner().invoke(fleet, shlex.split(line), standalone_mode=False).exception
-        assert isinstance(found, GatewayError | click.UsageError), repr(found)
+        error = CliRunner().invoke(fleet, shlex.split(line), standalone_mode=False).exception
+        assert isinstance(error, GatewayError | click.UsageError), repr(error)
         assert before == (timestamp.exists() and timestamp.read_bytes())
-        return found.format_message() if isinstance(found, click.UsageError) else str(found)
+        return error.format_message() if isinstance(error, click.UsageError) else str(error)
 
     def codes(self) -> list[str]:
         return [change.code for change in read_waiting(RepositoryState.load(self.folder / "repo"))]
 
     def write(self, files: Mapping[str, str | bytes]) -> None:
         write_folder(
-            {path: one.encode() if isinstance(one, str) else one for path, one in files.items()}, self.folder
+            {path: data.encode() if isinstance(data, str) else data for path, data in files.items()},
+            self.folder,
         )
 
     def hand_over(self, name: str, folder: str) -> None:
-        """A key leaves this machine."""
+        """Move the key `name` out of the key directory into `folder`, as if to another machine."""
         (self.folder / folder).mkdir(exist_ok=True)
         for file in self.keys.glob(f"{name}.*"):
             file.rename(self.folder / folder / file.name)
 
     def gateway(self, group: str = "plants") -> TrustingGateway:
-        """One that has joined with the first root."""
+        """Return a gateway that has joined with the first root."""
         root = (self.folder / "repo/metadata/1.root.json").read_bytes()
         return TrustingGateway(self.folder / f"trust-{group}", root, group=group, now_ms=self.now_ms)
 
     def write_members(self, groups: Mapping[str, str], shut_out: str = "") -> dict[str, bytes]:
-        """`members.json`, from the group of each gateway. Returns their private keys."""
+        """Write `members.json` from a mapping of gateway to group. Return the gateways' private keys."""
         keys = {gateway: make_decryption_key() for gateway in groups}
         members = [
             {
-                "gateway": one,
-                "group": groups[one],
+                "gateway": name,
+                "group": groups[name],
                 "signing_key": "",
                 "encryption_key": public,
-                "is_shut_out": one == shut_out,
+                "is_shut_out": name == shut_out,
             }
-            for one, (_, public) in keys.items()
+            for name, (_, public) in keys.items()
         ]
         self.write({"members.json": json.dumps(members)})
         return {gateway: private for gateway, (private, _) in keys.items()}

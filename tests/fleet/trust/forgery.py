@@ -1,4 +1,4 @@
-"""Changes a test's repository as somebody would who has its folder and some of its keys."""
+"""Modify a test repository as an attacker could who has its folder and some of its keys."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.fleet.repositories import SignedRepository, no_secret
 
 
 class Forger:
-    """Where a key is not among the stolen ones, a key of the forger signs under its id."""
+    """Signs with the stolen keys. For any other key, it signs with a new key under the original key ID."""
 
     def __init__(self, repository: SignedRepository, stolen: Sequence[str]) -> None:
         self.folder = repository.folder
@@ -27,7 +27,7 @@ class Forger:
         self._stolen: dict[str, Signer] = {keyid: ring.signer(keyid) for keyid in keyids}
 
     def change(self, role: str, edit: Callable[[Any], object] = lambda _: None) -> None:
-        """The next version of a role, and of those that list it."""
+        """Write the next version of `role`, and of the roles that list it."""
         metadata = self.state.roles[role]
         keyids = list(self.state.keys_of(role).keyids)
         metadata.signed.version += 1
@@ -49,7 +49,7 @@ class Forger:
             self.change("snapshot", lambda snapshot: snapshot.meta.update({f"{role}.json": listed}))
 
     def put(self, role: str, name: str, record: object) -> str:
-        """Let a role list a target. Returns its hash."""
+        """Add a target to `role` and return its hash."""
         data = msgspec.json.encode(record)
         entry = TargetFile.from_data(name, data, ["sha256"])
         write_folder({target_path(name, entry.hashes["sha256"]): data}, self.folder)
@@ -57,7 +57,7 @@ class Forger:
         return entry.hashes["sha256"]
 
     def change_rollout(self, group: str, **fields: Any) -> None:
-        """Of the first roll-out of a group."""
+        """Change fields of the first roll-out of `group`."""
         plan = self.state.plan(group)
         rollouts = (msgspec.structs.replace(plan.rollouts[0], **fields),)
         self.put(f"group-{group}", f"groups/{group}.json", msgspec.structs.replace(plan, rollouts=rollouts))

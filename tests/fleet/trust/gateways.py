@@ -1,4 +1,4 @@
-"""A gateway as far as trust goes, and what its tests share."""
+"""A gateway reduced to its trust state, and helpers shared by the trust tests."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ class TrustingGateway:
         )
 
     def offered(self, source: Source) -> list[str]:
-        """What it would install."""
+        """Return the titles of the updates that the gateway would install."""
         return [offer.rollout.title for offer in self.verify(source).offers if offer.manifest is not None]
 
 
 def files_in(folder: Path) -> dict[str, bytes]:
     return {
-        one.relative_to(folder).as_posix(): one.read_bytes() for one in folder.rglob("*") if one.is_file()
+        file.relative_to(folder).as_posix(): file.read_bytes() for file in folder.rglob("*") if file.is_file()
     }

@@ -1,4 +1,6 @@
-"""Each attack of the TUF specification (1.5.2), by a web server and by a stick that the test sets up."""
+"""Each attack in the TUF specification (1.5.2), through a web server and through a stick that the test sets
+up.
+"""
 
 from __future__ import annotations
 
@@ -63,12 +65,12 @@ def source(request, repository, tmp_path, monkeypatch) -> Iterator[Source]:
 
 
 def refusal(gateway: TrustingGateway, source: Source) -> str:
-    """Nothing that the gateway trusts may change."""
+    """Return the reason why `source` is rejected, and check that the gateway's trust state is unchanged."""
     before = files_in(gateway.trust)
-    with pytest.raises(UpdateRefused) as refused:
+    with pytest.raises(UpdateRefused) as raised:
         gateway.verify(source)
     assert files_in(gateway.trust) | {"lock": b""} == before | {"lock": b""}
-    return str(refused.value)
+    return str(raised.value)
 
 
 def replace_by(folder: Path, other: Path) -> None:
@@ -85,7 +87,7 @@ def restored(repository: SignedRepository, pattern: str) -> Iterator[list[Path]]
         path.write_bytes(data)
 
 
-def test_arbitrary_installation_any_altered_file_is_refused(repository, gateway, source):
+def test_arbitrary_installation_any_altered_file_is_rejected(repository, gateway, source):
     gateway.verify(source)
     repository.roll_out("maps", "meters", "1.5", {"meter.yaml": "new"})
     for name, pattern in NEWEST.items():
@@ -97,12 +99,12 @@ def test_arbitrary_installation_any_altered_file_is_refused(repository, gateway,
                     .replace(b"20", b"21")
                     .replace(b"1.5", b"1.6")
                 )
-            expected = "wrong or too few signatures" if name == "timestamp" else "was altered"
+            expected = "invalid or too few signatures" if name == "timestamp" else "was altered"
             assert expected in refusal(gateway, source), name
     assert gateway.offered(source) == ["maps meters 1.5"]
 
 
-def test_arbitrary_installation_altered_pieces_are_refused(repository, gateway, source, tmp_path):
+def test_arbitrary_installation_altered_pieces_are_rejected(repository, gateway, source, tmp_path):
     content = gateway.verify(source).offers[0].manifest.content
     for path in repository.folder.glob("pieces/*/*"):
         path.write_bytes(path.read_bytes()[::-1])
@@ -110,13 +112,13 @@ def test_arbitrary_installation_altered_pieces_are_refused(repository, gateway, 
         unpack(content, FileStore(tmp_path / "store"), source)
 
 
-def test_arbitrary_installation_another_fleet_is_refused(repository, gateway, source, tmp_path):
+def test_arbitrary_installation_another_fleet_is_rejected(repository, gateway, source, tmp_path):
     other = SignedRepository(tmp_path / "other", now_ms=repository.now_ms)
     replace_by(repository.folder, other.folder)
-    assert "timestamp.json has wrong or too few signatures" in refusal(gateway, source)
+    assert "timestamp.json has invalid or too few signatures" in refusal(gateway, source)
     other.renew("root")
     replace_by(repository.folder, other.folder)
-    assert "2.root.json has wrong or too few signatures" in refusal(gateway, source)
+    assert "2.root.json has invalid or too few signatures" in refusal(gateway, source)
 
 
 def test_endless_data_is_cut_off(repository, gateway, source):
@@ -126,12 +128,14 @@ def test_endless_data_is_cut_off(repository, gateway, source):
         with restored(repository, pattern) as paths:
             for path in paths:
                 os.truncate(path, 10**10)
-            assert "bytes, expected no more" in refusal(gateway, source), pattern
+            assert "bytes, expected at most that size" in refusal(gateway, source), pattern
         (repository.folder / "metadata/2.root.json").unlink(missing_ok=True)
 
 
 def test_extraneous_dependencies_are_not_offered(repository, gateway, source):
-    """Neither what only lies in the repository, nor what the key of another role lists."""
+    """Neither an unpublished version in the repository nor a plan signed with another role's
+    key is offered.
+    """
     extra = repository.add("driver", "extra", "1", {"extra.py": ""})
     forger = Forger(repository, [*ONLINE, "driver"])
     plan = forger.state.plan("plants")
@@ -146,7 +150,7 @@ def test_extraneous_dependencies_are_not_offered(repository, gateway, source):
     assert not any(extra.name in path for path in verified.files)
 
 
-def test_fast_forward_of_versions_and_date_ends_with_new_keys(repository, gateway, source, tmp_path):
+def test_fast_forward_attack_is_undone_by_new_keys(repository, gateway, source, tmp_path):
     honest = repository.copy(tmp_path / "honest")
     forger = Forger(repository, ONLINE)
     forger.state.roles["timestamp"].signed.version = 2**62
@@ -169,7 +173,7 @@ def test_indefinite_freeze_is_noticed(gateway, source):
     gateway.verify(source)
     gateway.now_ms += 183 * DAY_MS
     assert refusal(gateway, source).startswith(
-        "the signature of timestamp expired on 2027-08-30, and the clock of this gateway says 2027-08-31"
+        "the signature of timestamp expired on 2027-08-30, and this gateway's clock shows 2027-08-31"
     )
 
 
@@ -186,7 +190,7 @@ def test_a_malicious_mirror_does_not_prevent_updates_from_a_good_one(repository,
     good = repository.copy(tmp_path / "good")
     good.roll_out("maps", "meters", "1.5", METER)
     Forger(repository, []).change("timestamp", lambda timestamp: setattr(timestamp, "version", 999))
-    assert "wrong or too few signatures" in refusal(gateway, source)
+    assert "invalid or too few signatures" in refusal(gateway, source)
     shutil.rmtree(repository.folder / "metadata")
     with pytest.raises(SourceUnavailable):
         gateway.verify(source)
@@ -194,7 +198,7 @@ def test_a_malicious_mirror_does_not_prevent_updates_from_a_good_one(repository,
     assert gateway.offered(good.source) == ["maps meters 1.5"]
 
 
-def test_mix_and_match_of_two_publications_is_refused(repository, gateway, source):
+def test_mix_and_match_of_two_publications_is_rejected(repository, gateway, source):
     repository.roll_out("maps", "meters", "1.5", METER)
     for new, old in (("snapshot", "4.snapshot"), ("group", "1.group-plants"), ("kind", "2.maps")):
         with restored(repository, NEWEST[new]) as (path,):
@@ -203,7 +207,7 @@ def test_mix_and_match_of_two_publications_is_refused(repository, gateway, sourc
 
 
 @pytest.mark.parametrize("clock_ms", [0, None], ids=["in 1970", "today"])
-def test_rollback_to_an_older_publication_is_refused(repository, gateway, source, tmp_path, clock_ms):
+def test_rollback_to_an_older_publication_is_rejected(repository, gateway, source, tmp_path, clock_ms):
     gateway.now_ms = gateway.now_ms if clock_ms is None else clock_ms
     old = repository.copy(tmp_path / "old")
     repository.now_ms += DAY_MS
@@ -211,17 +215,17 @@ def test_rollback_to_an_older_publication_is_refused(repository, gateway, source
     gateway.verify(source)
     replace_by(repository.folder, old.folder)
     assert refusal(gateway, source) == (
-        "the repository is older than what this gateway has seen: found publication 3 of 2027-03-01, "
-        "expected 5 of 2027-03-02 or a newer one"
+        "the repository is older than one that this gateway has already seen: found publication 3 of "
+        "2027-03-01, expected 5 of 2027-03-02 or newer"
     )
 
 
-def test_rollback_of_one_role_with_stolen_online_keys_is_refused(repository, gateway, source):
+def test_rollback_of_one_role_with_stolen_online_keys_is_rejected(repository, gateway, source):
     repository.roll_out("maps", "meters", "1.5", METER)
     gateway.verify(source)
     old = Metadata.from_file(str(repository.folder / "metadata/1.group-plants.json"))
     Forger(repository, ONLINE).write("group-plants", old)
-    assert "6.snapshot.json is older" in refusal(gateway, source)
+    assert "6.snapshot.json is outdated" in refusal(gateway, source)
 
 
 @pytest.mark.parametrize(
@@ -234,7 +238,7 @@ def test_rollback_of_one_role_with_stolen_online_keys_is_refused(repository, gat
 )
 def test_key_compromise_of_fewer_keys_than_a_plan_needs(repository, gateway, source, stolen, fails):
     Forger(repository, stolen).change_rollout("plants", policy=Policy(watch_s=0))
-    assert f"{fails}.json has wrong or too few signatures" in refusal(gateway, source)
+    assert f"{fails}.json has invalid or too few signatures" in refusal(gateway, source)
 
 
 def test_key_compromise_of_one_root_key(repository, gateway, source):
@@ -259,7 +263,7 @@ def test_key_compromise_ends_when_the_key_is_revoked(repository, gateway, source
 
 
 def test_wrong_software_is_not_offered(repository, gateway, source):
-    """The thief has every key but that for releases, and that of the group's delegation."""
+    """The attacker has every key except the release key and the key that signs the group's delegation."""
     forger = Forger(repository, [*ONLINE, "maps", "publisher"])
     (genuine,) = forger.state.manifests("maps")
     release = Manifest(kind="release", name="gateway", version="9", content=genuine.content)
@@ -277,10 +281,10 @@ def test_wrong_software_is_not_offered(repository, gateway, source):
     assert "expected maps meters 2.0" in unfit(genuine.path, genuine, version="2.0")
     as_release = {"kind": "release", "name": "gateway", "version": "9"}
     assert "is not signed by the key for release" in unfit(release.path, release, **as_release)
-    assert "holds the manifest of release/" in unfit("maps/gateway/9/any.json", release, **as_release)
+    assert "contains the manifest of release/" in unfit("maps/gateway/9/any.json", release, **as_release)
 
 
-def test_wrong_software_the_plan_of_another_group_is_refused(repository, gateway, source):
+def test_wrong_software_the_plan_of_another_group_is_rejected(repository, gateway, source):
     repository.roll_out("maps", "meters", "1.5", METER, to="wells")
     forger = Forger(repository, [*ONLINE, "publisher"])
     forger.put("group-plants", "groups/plants.json", forger.state.plan("wells"))
@@ -296,10 +300,10 @@ JSON = st.recursive(
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 @given(data=st.data())
-def test_any_value_in_any_field_of_unsigned_metadata_is_refused_in_words(original, gateway, data):
+def test_any_value_in_unsigned_metadata_is_rejected_with_a_message(original, gateway, data):
     path, name = data.draw(st.sampled_from([("2.root", "1.root"), ("timestamp", "timestamp")]))
-    node = found = json.loads((original.folder / f"metadata/{name}.json").read_bytes())
-    found["signed"]["version"] += 1
+    node = metadata = json.loads((original.folder / f"metadata/{name}.json").read_bytes())
+    metadata["signed"]["version"] += 1
     while True:
         key = data.draw(st.sampled_from(list(node) if isinstance(node, dict) else range(len(node))))
         if not isinstance(node[key], dict | list) or data.draw(st.integers(0, 3)) == 0:
@@ -308,11 +312,11 @@ def test_any_value_in_any_field_of_unsigned_metadata_is_refused_in_words(origina
     node[key] = data.draw(JSON.filter(lambda value: key != "version" or value not in (1, 3)))
 
     class Altered(FolderSource):
-        def read(self, asked: str, bytes_max: int) -> bytes:
+        def read(self, requested: str, bytes_max: int) -> bytes:
             return (
-                json.dumps(found).encode()
-                if asked == f"metadata/{path}.json"
-                else super().read(asked, bytes_max)
+                json.dumps(metadata).encode()
+                if requested == f"metadata/{path}.json"
+                else super().read(requested, bytes_max)
             )
 
     refusal(gateway, Altered(original.folder))

@@ -1,4 +1,4 @@
-"""Configurations with values of each gateway: tables, placeholders, the check, and encryption."""
+"""Configurations with per-gateway values: tables, placeholders, validation and encryption."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ ADD = "add repo configuration site --version 1 --values values.csv"
 
 def pieces(engineer: Engineer) -> dict[str, bytes]:
     (manifest,) = RepositoryState.load(Path("repo")).manifests("configuration")
-    found = manifest.configurations or {"": manifest.configuration}
-    return {gateway: read_piece(engineer.source, piece) for gateway, piece in found.items()}
+    by_gateway = manifest.configurations or {"": manifest.configuration}
+    return {gateway: read_piece(engineer.source, piece) for gateway, piece in by_gateway.items()}
 
 
 @pytest.mark.parametrize(
@@ -71,26 +71,26 @@ def test_tables_as_spreadsheets_save_them(tmp_path, saved):
         ("gateway,a,A\np1,1,2", "t.csv:1: found the column 'a' twice"),
         ("gateway,a\np1,1\n\np1,2", "t.csv:4: found p1 again, expected it once (first: "),
         ("gateway,a\np1,1,5", "t.csv:2: found more cells than the header has columns"),
-        ('gateway,a\np1,"1\np2,2', "t.csv:2: found a quote that is not closed"),
+        ('gateway,a\np1,"1\np2,2', "t.csv:2: found an unclosed quote"),
         ("gateway,a\np1,#N/A", "t.csv:2: found #N/A in the column a"),
         ("gateway,a\n,1", "t.csv:2: found '' as the gateway"),
         ("gateway,a\n", "found no row"),
-        ("PK\x03\x04", "found a workbook"),
+        ("PK\x03\x04", "found a spreadsheet workbook"),
     ],
 )
-def test_faults_of_tables_name_their_line(tmp_path, saved, words):
+def test_table_errors_are_reported_with_their_line(tmp_path, saved, words):
     (tmp_path / "t.csv").write_text(saved)
-    with pytest.raises(FleetError) as refused:
+    with pytest.raises(FleetError) as raised:
         read_value_table(tmp_path / "t.csv")
-    assert words in str(refused.value)
+    assert words in str(raised.value)
 
 
 def filled(template: str, value: str, *, has_decimal_comma: bool = False) -> object:
     data = FileTemplate("a.yaml", template.encode(), "a.yaml").fill(
         Row("t.csv:2", {"v": value, "gateway": value}, has_decimal_comma)
     )
-    node, faults = read(data, "a.yaml")
-    assert not faults
+    node, errors = read(data, "a.yaml")
+    assert not errors
     assert data.count(b"\n") == template.count("\n")
     return plain(node)
 
@@ -102,7 +102,7 @@ def test_a_value_never_changes_the_structure(value):
     assert filled(template, value) == expected
 
 
-def test_only_plain_numbers_and_truth_become_such():
+def test_only_plain_numbers_and_booleans_are_converted():
     values = {
         "12": 12,
         "-1.5": -1.5,
@@ -122,37 +122,37 @@ def test_only_plain_numbers_and_truth_become_such():
     ("template", "value", "words"),
     [
         ("a: 1\n${v}: 2", "x", "a.yaml:2: found a placeholder in a key"),
-        ("a: |\n  ${v}\n", "x", "a.yaml:1: found a placeholder in a text of several lines"),
-        ("a: ${v}\nb: [", "x", "a.yaml:2: found no valid YAML"),
+        ("a: |\n  ${v}\n", "x", "a.yaml:1: found a placeholder in a multi-line value"),
+        ("a: ${v}\nb: [", "x", "a.yaml:2: invalid YAML"),
         ("a: ${v}", "", "t.csv:2: found an empty cell in the column v, expected a value for a.yaml:1"),
         ("a: ${v}", "1.500", "write 1500 or 1.5000"),
         ("a: '${v}'", "4,71E+11", "the spreadsheet has rounded"),
     ],
 )
-def test_what_cannot_be_filled_in_one_way_is_refused(template, value, words):
-    with pytest.raises(FleetError) as refused:
+def test_ambiguous_substitution_is_rejected(template, value, words):
+    with pytest.raises(FleetError) as raised:
         filled(template, value, has_decimal_comma=True)
-    assert words in str(refused.value)
+    assert words in str(raised.value)
 
 
-def test_each_gateway_gets_its_values_and_nobody_gets_the_table(publisher):
+def test_each_gateway_gets_its_values_but_not_the_table(publisher):
     publisher.write(
         {"site/gateway.yaml": SITE, "site/values.csv": TABLE, "site/values.xlsx": "", "site/.git/config": ""}
     )
     publisher.write({"site/gateways/pump-07/note.txt": "own"})
 
-    said = publisher.run("add repo configuration site --version 1 --values site/values.csv")
+    output = publisher.run("add repo configuration site --version 1 --values site/values.csv")
 
-    assert "It is not encrypted" in said
+    assert "It is not encrypted" in output
     files = {gateway: open_configuration(data, b"", gateway) for gateway, data in pieces(publisher).items()}
-    assert {gateway: sorted(one) for gateway, one in files.items()} == {
+    assert {gateway: sorted(contents) for gateway, contents in files.items()} == {
         "pump-07": ["gateway.yaml", "note.txt"],
         "pump-08": ["gateway.yaml"],
     }
     assert b'{name: "pump-08"}  # ${not a column}' in files["pump-08"]["gateway.yaml"]
 
 
-def test_faults_are_named_with_file_line_and_row(publisher):
+def test_errors_are_reported_with_file_line_and_row(publisher):
     publisher.write({"site/gateway.yaml": SITE + "htpp: {}\n", "values.csv": TABLE.replace(",2", ",999")})
     first, second, last = publisher.refusal(ADD).splitlines()
     assert first.startswith("site/gateway.yaml:5:1: found unknown section 'htpp'")
@@ -164,17 +164,17 @@ def test_faults_are_named_with_file_line_and_row(publisher):
     assert "site/gateway.yaml:4: found ${unti}, expected a column of the table" in publisher.refusal(ADD)
 
 
-def test_the_check_knows_the_maps_of_the_repository_and_says_what_it_cannot_know(publisher):
+def test_check_uses_repository_maps_and_reports_what_it_cannot_verify(publisher):
     site = SITE.replace("abb-b23", "our-io").replace("${gateway}", "pump")
     publisher.write({"site/gateway.yaml": site, "values.csv": TABLE, "maps/our-io.yaml": MAP})
     assert "our-io" in publisher.refusal(ADD)
     publisher.run("add repo maps maps --version 1")
-    assert "several gateways would be called pump" in publisher.run(ADD)
+    assert "several gateways would be named pump" in publisher.run(ADD)
 
     publisher.write({"site/gateway.yaml": site + BROKER % "credential:broker"})
-    said = publisher.run(ADD.replace("1", "2"))
+    output = publisher.run(ADD.replace("1", "2"))
 
-    assert "found 'credential:broker', which is not sent: only the gateway can finish the check" in said
+    assert "found 'credential:broker', which is not deployed: only the gateway can finish the check" in output
 
 
 @pytest.mark.parametrize(
@@ -186,9 +186,9 @@ def test_the_check_knows_the_maps_of_the_repository_and_says_what_it_cannot_know
         {"site/gateway.yaml": SITE + "# https://anna:hunter2@plant.example\n"},
     ],
 )
-def test_a_configuration_with_a_secret_is_never_added_in_plain(publisher, files):
+def test_configuration_with_a_secret_is_never_added_unencrypted(publisher, files):
     publisher.write({"site/gateway.yaml": SITE, "values.csv": TABLE} | files)
-    assert "holds a secret, and no fleet server" in publisher.refusal(f"{ADD} --state state")
+    assert "contains a secret, but no fleet server" in publisher.refusal(f"{ADD} --state state")
 
 
 def test_only_its_gateway_opens_an_encrypted_configuration(publisher):
@@ -202,24 +202,24 @@ def test_only_its_gateway_opens_an_encrypted_configuration(publisher):
         {"p1": "plants", "p2": "plants", "lost": "plants", "w1": "wells"}, shut_out="lost"
     )
     add = "add repo configuration site --version 1 --members members.json"
-    assert "say which gateways may read" in publisher.refusal(add)
+    assert "specify which gateways may read" in publisher.refusal(add)
 
     publisher.run(f"{add} --for plants")
 
-    found = pieces(publisher)
-    assert list(found) == ["p1", "p2"]
-    assert all(map(is_encrypted, found.values()))
-    assert open_configuration(found["p1"], keys["p1"], "p1")["credentials/a"] == b"${x} hunter2"
+    by_gateway = pieces(publisher)
+    assert list(by_gateway) == ["p1", "p2"]
+    assert all(map(is_encrypted, by_gateway.values()))
+    assert open_configuration(by_gateway["p1"], keys["p1"], "p1")["credentials/a"] == b"${x} hunter2"
     for data, key, gateway in (
-        (found["p1"], keys["p2"], "p1"),
-        (found["p1"], keys["p1"], "p2"),
-        (found["p1"][:-1], keys["p1"], "p1"),
+        (by_gateway["p1"], keys["p2"], "p1"),
+        (by_gateway["p1"], keys["p1"], "p2"),
+        (by_gateway["p1"][:-1], keys["p1"], "p1"),
     ):
         with pytest.raises(UpdateRefused, match=f"not encrypted for {gateway}"):
             open_configuration(data, key, gateway)
 
 
-def test_the_keys_come_from_the_fleet_server_here_or_from_what_it_printed(publisher, tmp_path):
+def test_keys_come_from_the_local_fleet_server_or_a_members_file(publisher, tmp_path):
     publisher.write({"site/gateway.yaml": "version: 1\ngateway: {name: ${gateway}}\n"})
     with closing(RunningServer(tmp_path / "server")) as server:
         key, state = server.pair("pump-7").decryption_key.read_bytes(), server.locations.state
@@ -230,7 +230,7 @@ def test_the_keys_come_from_the_fleet_server_here_or_from_what_it_printed(publis
     assert [member.gateway for member in read_members(Path("members.json"))] == ["pump-7"]
 
 
-def test_rows_of_unknown_and_lost_gateways_are_refused(publisher):
+def test_rows_of_unknown_and_blocked_gateways_are_rejected(publisher):
     publisher.write({"site/gateway.yaml": SITE, "values.csv": TABLE})
     publisher.write_members({"pump-7": "plants", "pump-08": "plants"}, shut_out="pump-08")
     unknown, lost, _ = publisher.refusal(f"{ADD} --members members.json").splitlines()
@@ -239,7 +239,7 @@ def test_rows_of_unknown_and_lost_gateways_are_refused(publisher):
 
 
 @pytest.mark.parametrize("paths", [["../x"], ["/etc/x"], ["a//b"], ["a\nb"], ["a", "a/b"]])
-def test_a_configuration_that_writes_elsewhere_is_refused(paths):
+def test_configuration_with_an_unsafe_path_is_rejected(paths):
     head = pack_configuration({}).partition(b"\n")[0] + b"\n"
     with pytest.raises(UpdateRefused, match="found the path"):
         open_configuration(
@@ -247,14 +247,14 @@ def test_a_configuration_that_writes_elsewhere_is_refused(paths):
         )
 
 
-def test_a_configuration_that_unpacks_to_too_much_is_refused():
+def test_configuration_that_unpacks_too_large_is_rejected():
     head = pack_configuration({}).partition(b"\n")[0] + b"\n"
-    with pytest.raises(UpdateRefused, match="at most 64,000,000 bytes"):
+    with pytest.raises(UpdateRefused, match="exceeds 64,000,000 bytes"):
         open_configuration(head + zstandard.compress(bytes(64_000_001), 1), b"", "p1")
 
 
 @given(st.sampled_from([b"", b"EGC1 plain\n", b"EGC1 hpke\n"]), st.binary())
-def test_any_bytes_are_refused_in_words(head, rest):
+def test_arbitrary_bytes_are_rejected_with_a_message(head, rest):
     with pytest.raises(UpdateRefused):
         open_configuration(head + rest, make_decryption_key()[0], "p1")
 

@@ -46,7 +46,7 @@ def password(engineer: Engineer, offered: Offer, gateway: str, key: bytes) -> by
 
 @pytest.fixture
 def site(publisher: Engineer) -> Engineer:
-    """The table has pump-1 and pump-2; only pump-1 has joined."""
+    """A site whose table has pump-1 and pump-2. Only pump-1 has joined."""
     publisher.write(
         {"site/gateway.yaml": SITE, "site/credentials/broker": "${password}", "values.csv": TABLE}
     )
@@ -55,9 +55,9 @@ def site(publisher: Engineer) -> Engineer:
 
 
 def test_a_gateway_that_joins_later_gets_the_same_roll_out(site):
-    assert "left out: pump-2" in site.run(f"{DEPLOY} 1")
+    assert "omitted: pump-2" in site.run(f"{DEPLOY} 1")
     before = offer(site)
-    assert "has nothing for" in why_not_included(before.manifest, "pump-2", "")
+    assert "does not include" in why_not_included(before.manifest, "pump-2", "")
     key, _ = join(site, "pump-2")
 
     assert "Extended configuration site 1 to pump-2." in site.run(EXTEND)
@@ -72,10 +72,10 @@ def test_a_gateway_that_joins_later_gets_the_same_roll_out(site):
     assert "pump-3 is in plants, but has no row in the table" in output
 
 
-def test_a_changed_key_is_refused_until_it_is_accepted(site):
+def test_changed_key_is_rejected_until_it_is_accepted(site):
     site.run(f"{DEPLOY} 1")
     key, public = join(site, "pump-1")
-    assert "present key" in why_not_included(offer(site).manifest, "pump-1", public)
+    assert "current key" in why_not_included(offer(site).manifest, "pump-1", public)
     for command in (f"add repo configuration site {OPTIONS} --version 2", f"{DEPLOY} 2", EXTEND):
         assert f"pump-1: found the encryption key {public[:32]}" in site.refusal(command)
     assert "--accept-key: found 'pump1'" in site.refusal(f"{EXTEND} --accept-key pump1")
@@ -86,7 +86,7 @@ def test_a_changed_key_is_refused_until_it_is_accepted(site):
     site.run(f"{DEPLOY} 2")
 
 
-def test_accepted_keys_outlast_their_versions(site):
+def test_accepted_keys_are_remembered_after_their_version_is_removed(site):
     site.run(f"add repo configuration site {OPTIONS} --version 1")
     site.run("remove repo configuration site 1")
     join(site, "pump-1")
@@ -97,7 +97,7 @@ def test_a_version_is_extended_only_from_its_own_files(site):
     site.run(f"{DEPLOY} 1")
     join(site, "pump-2")
     site.write({"values.csv": TABLE.replace("MARKER-1", "other")})
-    assert "pump-1 would get another credentials/broker" in site.refusal(EXTEND)
+    assert "pump-1: found credentials/broker different from" in site.refusal(EXTEND)
     shutil.rmtree(site.keys / "sent")
     assert "was not added on this machine" in site.run(EXTEND)
 
@@ -108,15 +108,15 @@ def test_an_extension_waits_for_the_approver(site):
     site.run("approve repo --keys anna")
     site.run(f"{DEPLOY} 1")
     join(site, "pump-1")
-    assert "a change of group-plants waits" in site.refusal(f"{EXTEND} --version 1 --accept-key pump-1")
+    assert "a change to group-plants is pending" in site.refusal(f"{EXTEND} --version 1 --accept-key pump-1")
     site.run("approve repo --keys anna")
     site.run(f"{EXTEND} --accept-key pump-1")
     before = offer(site).manifest
 
-    shown = site.run("approve repo --keys anna")
+    output = site.run("approve repo --keys anna")
 
-    assert "+ pump-1 has the encryption key" in shown
-    assert "changed: the configuration of pump-1" in shown
+    assert "+ pump-1 has the encryption key" in output
+    assert "changed: the configuration of pump-1" in output
     assert offer(site).manifest.configurations != before.configurations
 
 
@@ -129,11 +129,11 @@ def test_a_dry_run_shows_each_difference_without_secrets_and_changes_nothing(sit
     site.write({"values.csv": table, "site/gateway.yaml": SITE + hook % "MARKER-5"})
     before = files_in(site.folder)
 
-    shown = site.run(f"{DEPLOY} 2 --copy served --dry-run")
+    output = site.run(f"{DEPLOY} 2 --copy served --dry-run")
 
     assert files_in(site.folder) == before
-    assert "MARKER" not in shown
-    first, second = shown.split("  pump-2:\n")
+    assert "MARKER" not in output
+    first, second = output.split("  pump-2:\n")
     assert (
         "plants: configuration site 2 replaces site 1\n  pump-1:\n    changed: credentials/broker\n" in first
     )
@@ -146,32 +146,32 @@ def test_a_dry_run_shows_each_difference_without_secrets_and_changes_nothing(sit
 
 def test_a_dry_run_of_maps(publisher):
     publisher.write({"maps/io.yaml": MAP})
-    shown = publisher.run("deploy repo maps maps --name meters --version 2 --to plants --dry-run")
-    assert "maps meters 2 replaces meters 1.4\n  every gateway:\n    new: io.yaml" in shown
-    assert "removed: meter.yaml" in shown
+    output = publisher.run("deploy repo maps maps --name meters --version 2 --to plants --dry-run")
+    assert "maps meters 2 replaces meters 1.4\n  every gateway:\n    new: io.yaml" in output
+    assert "removed: meter.yaml" in output
 
 
 @pytest.mark.parametrize(
     ("more", "words"),
     [
         ("--to plant", "found the group 'plant'"),
-        ("--for wells", "expected a group of --for"),
+        ("--for wells", "expected one of the --for groups"),
         ("--number 1", "expected one above 1"),
         ("--copy no/such/folder", "found no such folder"),
         ("--copy repo/metadata", "found the repository itself"),
     ],
 )
-def test_nothing_is_added_that_cannot_be_published_or_copied(site, more, words):
+def test_nothing_is_added_if_it_cannot_be_published_or_copied(site, more, words):
     assert words in site.refusal(f"{DEPLOY} 1 {more}")
 
 
 @pytest.mark.parametrize("host", ["", pytest.param("keeper:", marks=pytest.mark.interop)])
-def test_a_copy_follows_the_repository_and_never_goes_back(site, monkeypatch, host):
+def test_copy_mirrors_the_repository_and_is_never_downgraded(site, monkeypatch, host):
     if host and not shutil.which("rsync"):
         pytest.skip("rsync is not installed")
     site.write({"shell": '#!/bin/sh\nshift\nexec "$@"\n', "repo/notes.txt": "private"})
     Path("shell").chmod(0o700)
-    monkeypatch.setenv("RSYNC_RSH", str(site.folder / "shell"))  # in place of ssh
+    monkeypatch.setenv("RSYNC_RSH", str(site.folder / "shell"))  # a stand-in for ssh
     shutil.copytree("repo", "old")
 
     site.run(f"{DEPLOY} 1 --copy {host}served")
@@ -185,7 +185,7 @@ def test_a_copy_follows_the_repository_and_never_goes_back(site, monkeypatch, ho
     assert files_in(Path("served")) == expected | {"index.html": b"ours"}
     assert "which old does not have" in site.refusal(f"copy old {host}served")
     site.write({"served/metadata/1.root.json": "{}"})
-    assert "found another repository" in site.refusal(f"copy repo {host}served")
+    assert "found a different repository" in site.refusal(f"copy repo {host}served")
 
 
 def test_a_plan_keeps_the_last_roll_outs_for_gateways_that_join(site):
@@ -205,7 +205,7 @@ def test_a_plan_keeps_the_last_roll_outs_for_gateways_that_join(site):
 
 
 def test_a_source_without_the_earlier_manifests_is_accepted(site):
-    """Such as a stick, or the inbox of an agent of an earlier release."""
+    """Examples are a stick, or the inbox of an agent from an earlier release."""
     site.run(f"{DEPLOY} 1")
     site.run(f"{DEPLOY} 2")
     shutil.rmtree("repo/targets/configuration/site/1")
@@ -216,13 +216,13 @@ def test_a_source_without_the_earlier_manifests_is_accepted(site):
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("tag,gateway\n#12,p1\n7,p2\n#13,p3", "t.csv:2: the row is left out as a comment"),
+        ("tag,gateway\n#12,p1\n7,p2\n#13,p3", "t.csv:2: the row is skipped as a comment"),
         ("gateway\np2\n#p1\n# p3", "(also line 4)"),
-        ("gateway,a\n#N/A,\np2,1", "t.csv:2: the row is left out"),
+        ("gateway,a\n#N/A,\np2,1", "t.csv:2: the row is skipped"),
         ("gateway,a\n# the northern sites\np2,1", ""),
     ],
 )
-def test_a_row_that_is_read_as_a_comment_is_named(tmp_path, text, words):
+def test_row_that_is_read_as_a_comment_is_reported(tmp_path, text, words):
     (tmp_path / "t.csv").write_text(text)
     table = read_value_table(tmp_path / "t.csv")
     assert list(table.rows) == ["p2"]

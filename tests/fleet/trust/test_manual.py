@@ -1,4 +1,4 @@
-"""The examples of docs/fleet-repository.md and each recipe of docs/fleet-keys.md, as they are printed."""
+"""Run the examples in docs/fleet-repository.md and each recipe in docs/fleet-keys.md exactly as written."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ RECIPES = {
     )
     if (lines := re.findall(r"^gateway fleet (.*)$", text, re.MULTILINE))
 }
-LOST = {  # by recipe: the keys that are gone
+LOST = {  # the lost keys, by recipe title
     "A root key is lost or stolen": ["root-3"],
     "The key for targets is lost or stolen": ["targets"],
     "The keys for snapshot and timestamp are lost or stolen": ["snapshot", "timestamp"],
@@ -47,7 +47,7 @@ OTHERS = (
 )
 
 
-def test_the_examples_of_the_page_about_repositories(engineer):
+def test_examples_in_the_repository_documentation(engineer):
     engineer.write({"maps/io.yaml": MAP, "site/credentials/broker": "${password}\n"})
     engineer.write(dict(re.findall(r"<!-- (\S+) -->\n```text\n(.*?)```", PAGE, re.DOTALL)))
     keys = engineer.write_members({"pump-07": "plants", "pump-08": "plants"})
@@ -70,7 +70,9 @@ def test_the_examples_of_the_page_about_repositories(engineer):
 
 @pytest.fixture
 def site(publisher: Engineer) -> Engineer:
-    """As the page assumes: the root keys are on sticks, and anna approves for the hospital."""
+    """The setup that the page assumes: the root keys are on USB sticks, and anna is the
+    hospital's approver.
+    """
     for number in "123":
         publisher.hand_over(f"root-{number}", f"usb-{number}")
     publisher.run("key new anna --keys anna")
@@ -90,9 +92,9 @@ def test_each_recipe_has_a_test():
 
 
 @pytest.mark.parametrize(
-    "title", [pytest.param(one, marks=[] if "timestamp" in one else pytest.mark.long) for one in LOST]
+    "title", [pytest.param(title, marks=[] if "timestamp" in title else pytest.mark.long) for title in LOST]
 )
-def test_a_lost_key_is_replaced_and_gateways_follow(site, title):
+def test_lost_key_is_replaced_and_gateways_accept_the_new_one(site, title):
     gateways = [site.gateway(), site.gateway("hospital")]
     for gateway in gateways:
         gateway.verify(site.source)
@@ -119,7 +121,7 @@ def test_renewing_each_month_keeps_a_repository_valid(site):
         gateway.now_ms = site.now_ms = site.now_ms + 170 * DAY_MS
         site.run(RECIPES["Renew before signatures expire"][0])
         assert gateway.offered(site.source) == ["maps meters 1.4"]
-    assert "group-hospital waits for anna" in site.run("list repo")
+    assert "group-hospital must be signed by anna" in site.run("list repo")
 
 
 def test_the_root_is_renewed_by_two_holders(site):
@@ -135,16 +137,16 @@ def test_holders_of_root_keys_need_only_a_copy_and_their_own_key(site, monkeypat
         shutil.copytree("repo", f"copy-{holder}", ignore=shutil.ignore_patterns("pieces"))
         with monkeypatch.context() as machine:
             machine.setenv("HOME", str(site.folder / "elsewhere"))
-            said = site.run(f"approve copy-{holder} --keys {holder}")
+            output = site.run(f"approve copy-{holder} --keys {holder}")
         shutil.copytree(f"copy-{holder}/pending", "repo/pending", dirs_exist_ok=True)
-    assert "root has its signatures, and waits for `gateway fleet publish`" in said
+    assert "root is fully signed and awaits `gateway fleet publish`" in output
 
     site.run("publish repo")
 
     assert "Root 2 has the fingerprint" in site.run("list repo")
 
 
-def test_a_restored_repository_is_taken_again(site):
+def test_restored_repository_is_accepted_again(site):
     gateway = site.gateway()
     shutil.copytree("repo", "copy")
     for group in ("wells", "dams"):
@@ -208,7 +210,7 @@ def test_a_key_in_softhsm_signs(publisher, monkeypatch, curve):
         )
         assert "cannot open shared object" in publisher.refusal(register.replace("libsofthsm2", "missing"))
         publisher.run(register)
-        assert publisher.refusal(change.replace("-file pin", "-file wrong")).endswith("the PIN is wrong")
+        assert publisher.refusal(change.replace("-file pin", "-file wrong")).endswith("incorrect PIN")
         publisher.run(change)
     finally:
         import pkcs11
@@ -218,4 +220,4 @@ def test_a_key_in_softhsm_signs(publisher, monkeypatch, curve):
     assert sorted(file.suffix for file in Path("new").iterdir()) == [".pkcs11", ".pub", ".repository"]
     assert re.search(
         r"release +\S+ +1 +\*release-2", publisher.run("list repo --keys new")
-    )  # it verifies all
+    )  # `list` verifies all signatures

@@ -1,4 +1,4 @@
-"""Strangers read our repository, and we read theirs."""
+"""Other TUF implementations read our repository, and we read theirs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ TARGETS = ("groups/plants.json", "maps/meters/1.4~rc1/any.json")
 
 @pytest.fixture
 def used_repository(tmp_path, monkeypatch) -> SignedRepository:
-    """Of today, as the strangers take the system's clock. It has an approver, ECDSA, and a second root."""
+    """A repository with an approver, an ECDSA key and a second root.
+
+    It is dated today because the other clients use the system clock.
+    """
     monkeypatch.setenv("no_proxy", "*")
     repository = SignedRepository(tmp_path / "repository")
     repository.require_approval("plants")
@@ -98,7 +101,8 @@ def test_we_read_a_repository_that_go_tuf_made(go_tuf, tmp_path):
     gateway = TrustingGateway(tmp_path / "trust", root, now_ms=time.time_ns() // 1_000_000)
     assert gateway.verify(source).offers[0].manifest == manifest
 
-    role = tmp_path / "theirs/metadata/1.devices.json"  # its snapshot has no hashes: only the signature tells
+    # its snapshot has no hashes, so only the signature detects a change
+    role = tmp_path / "theirs/metadata/1.devices.json"
     role.write_bytes(role.read_bytes().replace(b"1.4", b"1.5"))
-    with pytest.raises(UpdateRefused, match="wrong or too few signatures"):
+    with pytest.raises(UpdateRefused, match="invalid or too few signatures"):
         TrustingGateway(tmp_path / "trust", root, now_ms=gateway.now_ms).verify(source)

@@ -1,4 +1,4 @@
-"""Adding, publishing, approving and removing, as people type it."""
+"""The commands that add, publish, approve and remove versions, as users type them."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ from tests.fleet.trust.gateways import DAY_MS, METER, TrustingGateway, date_ms, 
 from tests.peers import require
 
 
-def test_private_keys_never_lie_in_the_repository(engineer):
-    assert "would lie in the repository" in engineer.refusal("init repo --keys repo/keys")
+def test_private_keys_are_never_stored_in_the_repository(engineer):
+    assert "would be inside the repository" in engineer.refusal("init repo --keys repo/keys")
     engineer.run("init repo --algorithm ecdsa --months 3")
-    assert "would lie in the repository" in engineer.refusal("key new anna --keys repo/metadata/anna")
+    assert "would be inside the repository" in engineer.refusal("key new anna --keys repo/metadata/anna")
     assert "is not empty" in engineer.refusal("init repo")
 
     assert not any(b"PRIVATE" in data for data in files_in(Path("repo")).values())
@@ -46,9 +46,9 @@ def test_keys_with_a_passphrase(engineer, monkeypatch):
     engineer.write({"phrase": "\ufeffgrüne Wiese\r\n", "wrong": "grune Wiese"})
     engineer.run("init repo --passphrase-file phrase")
     assert engineer.refusal("renew repo --passphrase-file wrong").endswith(
-        "snapshot.key: the passphrase is wrong"
+        "snapshot.key: incorrect passphrase"
     )
-    assert engineer.refusal("renew repo").endswith("the passphrase is wrong")
+    assert engineer.refusal("renew repo").endswith("incorrect passphrase")
     assert "Publication 2" in engineer.run("renew repo --passphrase-file phrase")
 
 
@@ -61,7 +61,7 @@ def test_openssl_reads_a_key_with_a_passphrase(tmp_path):
     assert b":0927C0" in subprocess.check_output([openssl, "asn1parse", "-in", private])  # 600,000 rounds
 
 
-def test_each_kind_is_added_with_what_it_says_of_itself(publisher):
+def test_each_kind_is_added_with_its_embedded_metadata(publisher):
     write_release(Path("built"), "2.1", formats={"journal": (1, 2)})
     write_wheel(Path("hwmon-1.0-py3-none-any.whl"), {"hwmon.py": ""})
     publisher.write({"boiler/a.signed.bin": image_file((1, 4, 0)), "boiler/key.pem": "PRIVATE KEY-----"})
@@ -98,32 +98,32 @@ def test_each_kind_is_added_with_what_it_says_of_itself(publisher):
             "add repo maps m --version 2",
             "m/a.pem: found a private key",
         ),
-        ({"m/io.yaml": MAP}, "add repo maps m --name meters --version 1.4", "A version never changes"),
+        ({"m/io.yaml": MAP}, "add repo maps m --name meters --version 1.4", "A version cannot be changed"),
         ({"m/io.yaml": MAP}, "add repo maps m --version ../2", "found '../2' as the version"),
-        ({"m/io.yaml": MAP}, "add repo maps m --version 2 --encrypt", "only for a configuration"),
+        ({"m/io.yaml": MAP}, "add repo maps m --version 2 --encrypt", "applies only to configurations"),
         ({"a.bin": image_file((1, 0, 0))[:-50]}, "add repo firmware a.bin", "a.bin: found 2022 bytes"),
         (
             {"gateway.yaml": ""},
             "add repo configuration . --version 2",
-            "found a key or repository of the fleet",
+            "found a fleet key or repository",
         ),
-        ({}, "publish repo maps meters 1.5 --to plants", "It has: meters 1.4"),
+        ({}, "publish repo maps meters 1.5 --to plants", "Available: meters 1.4"),
         ({}, "publish repo maps meters 1.4 --to plnts", "found the group 'plnts', expected one of: plants"),
         ({}, "publish repo maps meters 1.4 --to plants --pause 1h", "need --stages"),
         ({}, "publish repo maps meters 1.4 --to plants --watch 2h", "--silent must be longer"),
         ({}, "publish repo maps meters 1.4 --to plants --watch 10", "a duration with its unit"),
         ({}, "publish repo maps meters 1.4 --to plants --number 1", "expected one above 1"),
-        ({}, "publish nowhere maps meters 1.4 --to plants", "nowhere is no repository"),
-        ({}, "group repo Plants", "there is a group plants already"),
+        ({}, "publish nowhere maps meters 1.4 --to plants", "nowhere is not a repository"),
+        ({}, "group repo Plants", "the group plants already exists"),
         ({}, "remove repo maps meters 1.4", "is published to plants"),
         ({}, "key change repo root --revoke root-1,root-2", "needs 2 of its keys and would have 1"),
         ({}, "key change repo maps --revoke mpas", "expected one of maps"),
         ({"a.pub": "ssh-ed25519 AAAA"}, "key change repo maps --add a.pub", "a.pub: found no public key"),
         ({}, "key new a --pkcs11 pkcs11:object=a?pin-value=1", "found a PIN in the URI"),
-        ({"repo/pending/root.json": "[]"}, "renew repo", "root.json is damaged"),
+        ({"repo/pending/root.json": "[]"}, "renew repo", "root.json is corrupt"),
     ],
 )
-def test_bad_input_is_refused_by_name(publisher, files, line, words):
+def test_bad_input_is_rejected_with_a_reason(publisher, files, line, words):
     publisher.write(files)
     assert words in publisher.refusal(line)
 
@@ -166,7 +166,7 @@ def test_the_approver_is_shown_every_rule():
         assert describe_policy(changed) != describe_policy(usual), field
 
 
-def test_windows_and_stages_as_people_type_them():
+def test_windows_and_stages_are_parsed_leniently():
     for text in ("Fri-Mon 22:00-05:00", " FRIDAY - mon  22.00 \u2013 5", "fri, sat sun,Mon 22-5"):
         assert parse_window(text) == Window(days=(0, 4, 5, 6), start_minute=1320, end_minute=300)
     for text in ("", "Mon", "T 1-2", "Mon- 1-2", "22:00-22:00", "25:00-3", "1:60-3", "10pm-5am", "24-3"):
@@ -178,7 +178,7 @@ def test_windows_and_stages_as_people_type_them():
             parse_stages(text)
 
 
-def test_going_back_is_the_old_version_published_anew(repository, gateway):
+def test_republishing_the_old_version_rolls_back(repository, gateway):
     repository.roll_out("maps", "meters", "1.5", METER)
     gateway.verify(repository.source)
     repository.publish("maps", "meters", "1.4")
@@ -190,7 +190,7 @@ def test_deltas_are_made_against_the_last_three_versions(repository):
     added = [
         repository.add("maps", "drives", version, {"a": version}) for version in ("8", "9", "10", "11", "12")
     ]
-    assert set(added[-1].content.deltas) == {one.content.tree for one in added[1:4]}
+    assert set(added[-1].content.deltas) == {manifest.content.tree for manifest in added[1:4]}
 
 
 def test_removing_frees_what_only_old_versions_needed(publisher, tmp_path):
@@ -219,16 +219,14 @@ def test_a_gateway_moves_to_another_group_and_back(publisher):
     assert (plans["plants"].moves, plans["wells"].moves) == ({"pump-08": "wells"}, {"pump-07": "plants"})
 
 
-def test_two_commands_at_once_are_refused(publisher):
+def test_concurrent_commands_are_rejected(publisher):
     with locked(Path("repo")):
         assert "another command is changing repo" in publisher.refusal("renew repo")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("changes_root", [False, True])
-def test_a_publication_that_is_cut_off_at_any_write_is_whole_or_not_there(
-    repository, tmp_path, monkeypatch, changes_root
-):
+def test_publication_interrupted_at_any_write_is_atomic(repository, tmp_path, monkeypatch, changes_root):
     repository.add("maps", "meters", "1.5", METER)
     new = keys.read_public(keys.make_key(repository.keys, "new"))
     for allowed in itertools.count():
@@ -257,20 +255,21 @@ def test_a_publication_that_is_cut_off_at_any_write_is_whole_or_not_there(
             except FleetError as error:
                 assert "No space left" in str(error)  # noqa: PT017 - the last round does not raise
         gateway = TrustingGateway(tmp_path / "trust", copy.root)
-        if not (copy.folder / "metadata/2.root.json").exists():  # else the next command finishes it
+        # otherwise the next command completes the change
+        if not (copy.folder / "metadata/2.root.json").exists():
             assert gateway.offered(copy.source) == ["maps meters 1.4"]
         copy.publish("maps", "meters", "1.5")
         assert gateway.offered(copy.source) == ["maps meters 1.5"]
     assert allowed >= 5
 
 
-def test_what_somebody_wrote_into_the_folder_is_not_signed(repository):
+def test_tampered_metadata_in_the_folder_is_not_signed(repository):
     Forger(repository, ["snapshot", "timestamp"]).change("maps")
-    with pytest.raises(FleetError, match=r"3\.maps\.json is not what was signed"):
+    with pytest.raises(FleetError, match=r"3\.maps\.json does not match its signed metadata"):
         repository.renew("maps")
 
 
-def test_a_key_signs_for_no_other_repository(publisher):
+def test_key_does_not_sign_for_another_repository(publisher):
     publisher.run("init forged --keys forger")
     shutil.copy(publisher.keys / "maps.pub", "ours.pub")
     assert "it was forged" in publisher.refusal(
@@ -278,13 +277,13 @@ def test_a_key_signs_for_no_other_repository(publisher):
     )
 
 
-def test_a_publication_with_a_wrong_date_is_mended_by_a_new_key(publisher):
+def test_publication_with_a_wrong_date_is_corrected_by_a_new_key(publisher):
     gateway = publisher.gateway()
     publisher.now_ms += 365 * DAY_MS
     publisher.run("renew repo")
     gateway.verify(publisher.source)
     publisher.now_ms -= 365 * DAY_MS
-    assert "the last publication is of 2028-02-29. Set the clock" in publisher.refusal("renew repo")
+    assert "the last publication is dated 2028-02-29. Set the clock" in publisher.refusal("renew repo")
 
     publisher.run("key new online --keys new")
     publisher.run("key change repo timestamp --add new/online.pub --revoke timestamp --keys new")
@@ -317,44 +316,46 @@ def test_a_roll_out_waits_for_its_approver_and_other_groups_do_not(hospital, mon
     assert hospital.gateway().offered(hospital.source) == ["maps meters 2"]
     assert hospital.gateway("hospital").offered(hospital.source) == ["maps meters 1.4"]
     assert read_published(Path("repo")).awaiting["hospital"].rollouts[0].version == "2"
-    assert "nothing waits for a key of yours" in hospital.refusal("approve repo")
-    assert "no terminal to ask at" in hospital.refusal("approve repo --keys anna")
+    assert "no pending change needs any of your keys" in hospital.refusal("approve repo")
+    assert "no terminal for the confirmation prompt" in hospital.refusal("approve repo --keys anna")
 
     with monkeypatch.context() as machine:
         machine.setenv("HOME", str(hospital.folder / "elsewhere"))
         hospital.run("approve repo --unpack look")
-        shown = hospital.run("approve repo --keys anna")
+        output = hospital.run("approve repo --keys anna")
     hospital.run("publish repo")
 
     assert Path("look/hospital/maps/meters/2/any/io.yaml").read_bytes() == MAP
-    assert shown.splitlines()[1:-2] == [
+    assert output.splitlines()[1:-2] == [
         "group-hospital, version 3 of 2027-03-01, valid until 2029-02-28:",
         "  - roll-out 2: maps meters 1.4",
         "  + roll-out 3: maps meters 2, by ben on 2027-03-01",
-        "      switches at any time of day",
+        "      installs at any time of day",
         "      no stages: all gateways at once",
-        "      kept after 10m of health; failed after 1h of silence",
-        "      the fleet server may send gateways back",
+        "      kept after being healthy for 10m; failed after 1h without a report",
+        "      the fleet server may roll gateways back",
         f"      1 file, {len(MAP) / 1000:.1f} kB; notes: new coil   signed by: anna",
         "        new: io.yaml",
-        "        gone: meter.yaml",
+        "        removed: meter.yaml",
         "  signed by: publisher",
     ]
     assert hospital.gateway("hospital").offered(hospital.source) == ["maps meters 2"]
     assert read_published(Path("repo")).awaiting == {}
 
 
-def test_an_approval_holds_only_for_what_was_shown(hospital):
+def test_approval_applies_only_to_the_change_that_was_shown(hospital):
     hospital.run("publish repo maps meters 1.4 --to hospital")
     (seen,) = hospital.codes()
     hospital.run("move repo pump-07 --from hospital --to plants")
-    assert f"no change with the code {seen}" in hospital.refusal(f"approve repo --keys anna --code {seen}")
-    assert "a change of group-hospital waits" in hospital.refusal("group repo hospital --no-approver")
+    assert f"no pending change with the code {seen}" in hospital.refusal(
+        f"approve repo --keys anna --code {seen}"
+    )
+    assert "a change to group-hospital is pending" in hospital.refusal("group repo hospital --no-approver")
 
-    shown = hospital.run("approve repo --keys anna")
+    output = hospital.run("approve repo --keys anna")
 
-    assert "+ roll-out 2: maps meters 1.4" in shown
-    assert "+ pump-07 moves to the group plants" in shown
+    assert "+ roll-out 2: maps meters 1.4" in output
+    assert "+ pump-07 moves to the group plants" in output
 
 
 def test_the_publisher_does_not_build_on_a_plan_that_others_proposed(hospital):
@@ -363,14 +364,16 @@ def test_the_publisher_does_not_build_on_a_plan_that_others_proposed(hospital):
     pending = json.loads(file.read_bytes())
     pending["group-hospital"]["signatures"] = []
     file.write_text(json.dumps(pending))
-    assert "a change of group-hospital waits" in hospital.refusal("move repo a --from hospital --to plants")
+    assert "a change to group-hospital is pending" in hospital.refusal(
+        "move repo a --from hospital --to plants"
+    )
 
     hospital.run("approve repo --reject")
 
     assert "Roll-out 3" in hospital.run("publish repo maps meters 1.4 --to hospital")
 
 
-def test_an_old_copy_of_a_waiting_change_is_ignored(hospital):
+def test_old_copy_of_a_pending_change_is_ignored(hospital):
     hospital.run("publish repo maps meters 1.4 --to hospital")
     shutil.copytree("repo/pending", "old")
     hospital.run("approve repo --keys anna")
@@ -397,13 +400,13 @@ def test_holders_of_root_keys_see_a_key_that_is_listed_twice(publisher):
     assert "+ root has the key root-1 (" in publisher.run("approve repo --unpack look")
 
 
-def test_one_key_cannot_be_both_persons(hospital):
+def test_one_key_cannot_be_both_publisher_and_approver(hospital):
     shutil.copy(hospital.keys / "publisher.pub", "renamed.pub")
     hospital.run("key new second --keys new")
     assert "renamed is a key for publisher" in hospital.refusal("group repo plants --approver renamed.pub")
-    assert "key of an approver" in hospital.refusal(
+    assert "is an approver's key" in hospital.refusal(
         "key change repo publisher --add anna/anna.pub --revoke publisher"
     )
-    assert "could approve for each other" in hospital.refusal(
+    assert "could approve each other's changes" in hospital.refusal(
         "key change repo publisher --add new/second.pub"
     )

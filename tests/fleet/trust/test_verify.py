@@ -1,4 +1,4 @@
-"""What a gateway is offered by an honest repository, and what its clock has to do with it."""
+"""What an untampered repository offers to a gateway, and how the gateway's clock affects verification."""
 
 from __future__ import annotations
 
@@ -47,21 +47,21 @@ def test_a_gateway_is_offered_what_was_published_to_its_group(repository, gatewa
     assert (published.plans["plants"], published.root) == (verified.plan, repository.root)
 
 
-def test_a_group_that_is_not_there_yet_is_offered_nothing(repository, gateway):
+def test_nonexistent_group_is_offered_nothing(repository, gateway):
     gateway.group = "wells"
     assert gateway.verify(repository.source).offers == ()
 
 
 def test_when_nothing_is_new_only_the_timestamp_is_fetched_and_nothing_written(repository, gateway, tmp_path):
     first = gateway.verify(repository.source, tmp_path / "inbox")
-    written = {one: one.stat().st_ino for one in tmp_path.rglob("*")}
+    written = {path: path.stat().st_ino for path in tmp_path.rglob("*")}
     source = CountingSource(repository.folder)
 
     assert gateway.verify(source, tmp_path / "inbox") == first
 
     assert source.asked == ["metadata/2.root.json", "metadata/timestamp.json"]
     assert source.read_bytes < 600
-    assert {one: one.stat().st_ino for one in tmp_path.rglob("*")} == written
+    assert {path: path.stat().st_ino for path in tmp_path.rglob("*")} == written
 
 
 def test_a_publication_for_another_group_costs_only_the_snapshot(repository, gateway):
@@ -75,8 +75,8 @@ def test_a_publication_for_another_group_costs_only_the_snapshot(repository, gat
     assert source.asked[2:] == [f"metadata/{publication}.snapshot.json"]
 
 
-def test_the_trust_does_not_grow(repository, gateway):
-    for number in range(FALLBACKS_EACH_MAX):  # it keeps the manifests of the earlier roll-outs in the plan
+def test_trust_directory_does_not_grow(repository, gateway):
+    for number in range(FALLBACKS_EACH_MAX):  # the manifests of the plan's earlier roll-outs are retained
         repository.roll_out("maps", "meters", f"1.4.{number}", METER)
     gateway.verify(repository.source)
     before = len(list(gateway.trust.rglob("*")))
@@ -85,10 +85,10 @@ def test_the_trust_does_not_grow(repository, gateway):
     assert len(list(gateway.trust.rglob("*"))) == before
 
 
-def test_the_mirror_is_enough_for_somebody_with_an_older_root(repository, gateway, tmp_path):
+def test_mirror_is_sufficient_for_a_client_with_an_older_root(repository, gateway, tmp_path):
     repository.renew("root")
     repository.renew("root")
-    gateway.verify(repository.source)  # the mirror also gets what is not fetched again
+    gateway.verify(repository.source)  # the mirror must also receive files that are already cached
 
     verified = gateway.verify(repository.source, tmp_path / "inbox")
 
@@ -97,7 +97,7 @@ def test_the_mirror_is_enough_for_somebody_with_an_older_root(repository, gatewa
     assert trusted_root(installer.trust) == (repository.folder / "metadata/3.root.json").read_bytes()
 
 
-def test_each_processor_gets_its_own_manifest_and_another_is_refused_by_name(repository, gateway):
+def test_each_architecture_gets_its_own_manifest_and_others_are_rejected(repository, gateway):
     for machine in ("aarch64", "x86_64"):
         repository.add("release", "gateway", "2", {"a": machine}, needs=Needs(machine=machine, python="3.11"))
     repository.publish("release", "gateway", "2")
@@ -107,12 +107,12 @@ def test_each_processor_gets_its_own_manifest_and_another_is_refused_by_name(rep
         maps, release = gateway.verify(repository.source).offers
         assert (maps.unfit, release.manifest) == ("", None)
         assert release.unfit == (
-            "release gateway 2 is made for aarch64 with Python 3.11 and for x86_64 with Python 3.11, "
-            f"and this gateway is {gateway.machine} with Python {gateway.python}"
+            "release gateway 2 is built for aarch64 with Python 3.11 and for x86_64 with Python 3.11, "
+            f"but this gateway is {gateway.machine} with Python {gateway.python}"
         )
 
 
-def test_a_clock_in_1970_takes_what_is_not_older(repository, gateway):
+def test_clock_in_1970_accepts_newer_publications(repository, gateway):
     """rauc/rauc#353."""
     gateway.now_ms = 0
     assert gateway.offered(repository.source) == ["maps meters 1.4"]
@@ -121,21 +121,23 @@ def test_a_clock_in_1970_takes_what_is_not_older(repository, gateway):
     assert gateway.offered(repository.source) == ["maps meters 1.5"]
 
 
-def test_a_clock_in_1970_does_not_take_what_expired_before_the_newest_date(repository, gateway):
+def test_clock_in_1970_rejects_metadata_expired_before_the_publication(repository, gateway):
     gateway.now_ms = 0
     repository.now_ms = date_ms(2029, 6, 1)
-    repository.renew("timestamp")  # and not the other roles, which last two years
+    repository.renew("timestamp")  # but not the other roles, which are valid for two years
 
-    with pytest.raises(UpdateRefused, match=r"targets expired on 2029-02-28, .* a publication of 2029-06-01"):
+    with pytest.raises(
+        UpdateRefused, match=r"targets expired on 2029-02-28, .* a publication dated 2029-06-01"
+    ):
         gateway.verify(repository.source)
 
     repository.renew()
     assert gateway.offered(repository.source) == ["maps meters 1.4"]
 
 
-def test_a_clock_that_is_years_ahead_is_named_and_leaves_no_trace(repository, gateway):
+def test_clock_years_ahead_is_reported_and_has_no_lasting_effect(repository, gateway):
     gateway.now_ms = date_ms(2045, 6, 1)
-    with pytest.raises(UpdateRefused, match=r"^the clock of this gateway says 2045-06-01, 18 years after"):
+    with pytest.raises(UpdateRefused, match=r"^this gateway's clock shows 2045-06-01, 18 years after"):
         gateway.verify(repository.source)
     gateway.now_ms = TODAY_MS
     assert gateway.offered(repository.source) == ["maps meters 1.4"]
@@ -152,7 +154,7 @@ def test_an_expired_root_is_renewed_in_steps(repository, gateway):
     assert trusted_root(gateway.trust) == (repository.folder / "metadata/4.root.json").read_bytes()
 
 
-def test_a_stick_that_is_pulled_out_changes_nothing(repository, gateway, tmp_path):
+def test_unplugged_stick_changes_nothing(repository, gateway, tmp_path):
     gateway.verify(repository.source, tmp_path / "inbox")
     repository.roll_out("maps", "meters", "1.5", METER)
     shutil.rmtree(repository.folder / "targets/maps/meters/1.5")
@@ -163,7 +165,7 @@ def test_a_stick_that_is_pulled_out_changes_nothing(repository, gateway, tmp_pat
     assert gateway.offered(FolderSource(tmp_path / "inbox")) == ["maps meters 1.4"]
 
 
-def test_files_of_the_trust_that_were_damaged_are_fetched_again(repository, gateway):
+def test_corrupt_trust_files_are_fetched_again(repository, gateway):
     verified = gateway.verify(repository.source)
     for path in verified.files:
         if not path.endswith(".root.json"):
@@ -171,11 +173,11 @@ def test_files_of_the_trust_that_were_damaged_are_fetched_again(repository, gate
     assert gateway.verify(repository.source) == verified
 
 
-def test_joining_another_fleet_forgets_the_first(repository, gateway, tmp_path):
+def test_joining_another_fleet_discards_the_old_trust_state(repository, gateway, tmp_path):
     repository.renew("root")
     gateway.verify(repository.source)
     other = SignedRepository(tmp_path / "other", now_ms=TODAY_MS)
-    with pytest.raises(UpdateRefused, match="the root is damaged"):
+    with pytest.raises(UpdateRefused, match="the root is corrupt"):
         begin_trust(gateway.trust, b"<html>")
 
     begin_trust(gateway.trust, other.root)
@@ -183,8 +185,8 @@ def test_joining_another_fleet_forgets_the_first(repository, gateway, tmp_path):
     assert gateway.verify(other.source).publication == 1
 
 
-def test_a_gateway_that_has_not_joined_is_told_so(tmp_path):
-    with pytest.raises(FleetError, match="this gateway is in no fleet"):
+def test_gateway_that_has_not_joined_gets_an_error(tmp_path):
+    with pytest.raises(FleetError, match="this gateway is not in a fleet"):
         trusted_root(tmp_path)
 
 

@@ -1,4 +1,4 @@
-"""Python's own web server for a folder, on loopback."""
+"""Serve a folder on the loopback interface with Python's `http.server`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 class _Files(http.server.SimpleHTTPRequestHandler):
     def handle(self) -> None:
-        with contextlib.suppress(ConnectionError):  # a client that has had enough of a long file
+        with contextlib.suppress(ConnectionError):  # the client aborted an oversized download
             super().handle()
 
     def log_message(self, *_: object) -> None:
@@ -21,7 +21,7 @@ class _Files(http.server.SimpleHTTPRequestHandler):
 
 @contextlib.contextmanager
 def serving(folder: Path) -> Iterator[str]:
-    """Yields its URL."""
+    """Serve `folder` and yield its URL."""
     with http.server.HTTPServer(("127.0.0.1", 0), functools.partial(_Files, directory=folder)) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
