@@ -1,6 +1,6 @@
-"""Runs a scenario in a network of its own, because its peers listen everywhere.
+"""Run a scenario in a private network namespace, because its peers listen on all interfaces.
 
-`run_apart(store_and_forward, folder)` starts this file as a program there.
+`run_apart(store_and_forward, folder)` runs this module as a program in that namespace.
 """
 
 from __future__ import annotations
@@ -19,15 +19,22 @@ from tests.system.waiting import ROOT
 
 
 def run_apart(scenario: Callable[[Path], None], folder: Path) -> None:
-    """Fails with what the scenario says."""
-    apart = [shutil.which("unshare") or "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    """Run `scenario` in new namespaces and fail with its output if it exits with an error."""
+    unshare = [
+        shutil.which("unshare") or "unshare",
+        "--net",
+        "--pid",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+    ]
     try:
-        subprocess.run([*apart, "true"], check=True, capture_output=True)
+        subprocess.run([*unshare, "true"], check=True, capture_output=True)
     except (OSError, subprocess.CalledProcessError):
         pytest.skip("no network namespace can be made here")
     program = [sys.executable, "-m", __name__, scenario.__module__, scenario.__name__, str(folder)]
     done = subprocess.run(
-        [*apart, *program], cwd=ROOT, capture_output=True, text=True, check=False, timeout=patience(180)
+        [*unshare, *program], cwd=ROOT, capture_output=True, text=True, check=False, timeout=patience(180)
     )
     assert done.returncode == 0, f"{done.stdout[-5000:]}\n{done.stderr[-5000:]}"
 

@@ -1,4 +1,4 @@
-"""Programs that send and keep DICOM objects, and a gateway between them."""
+"""Helpers that run DICOM senders and archives, with a gateway between them."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def site(**source: Any) -> dict[str, Any]:
 
 
 class Archive:
-    """storescp of dcmtk: it keeps objects as they come, bit by bit."""
+    """dcmtk's storescp, which stores objects exactly as received."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir()
@@ -50,19 +50,20 @@ class Archive:
             self.process.wait()
 
     def objects(self) -> dict[str, bytes]:
-        """By instance: what stands behind the header."""
+        """Return the data set of each stored object, keyed by SOP instance UID."""
         return {instance_of(path): behind_header(path.read_bytes()) for path in self._whole()}
 
     def objects_by_syntax(self) -> dict[tuple[str, str], bytes]:
-        """By instance and transfer syntax: what stands behind the header."""
+        """Return the data set of each stored object, keyed by SOP instance UID and transfer syntax."""
         return {name_of(path): behind_header(path.read_bytes()) for path in self._whole()}
 
     def _whole(self) -> list[Path]:
-        return [path for path in self.folder.iterdir() if path.stat().st_size > 200]  # others are only begun
+        # smaller ones are incomplete
+        return [path for path in self.folder.iterdir() if path.stat().st_size > 200]
 
 
 def start_orthanc(folder: Path) -> subprocess.Popen[bytes]:
-    """An archive that knows the gateway."""
+    """Start an Orthanc archive that has the gateway registered as a modality."""
     settings = {
         "Name": "archive", "StorageDirectory": str(folder / "orthanc"), "DicomAet": "ARCHIVE",
         "DicomPort": ARCHIVE, "HttpPort": 8042, "DicomCheckCalledAet": True,
@@ -74,52 +75,54 @@ def start_orthanc(folder: Path) -> subprocess.Popen[bytes]:
 
 
 def instance_of(path: Path) -> str:
-    """The identifier of the object in a file."""
+    """Return the SOP instance UID of a file."""
     return str(read_file_meta_info(path).MediaStorageSOPInstanceUID)
 
 
 def name_of(path: Path) -> tuple[str, str]:
-    """The identifier of the object in a file, and its transfer syntax."""
+    """Return the SOP instance UID and the transfer syntax of a file."""
     meta = read_file_meta_info(path)
     return str(meta.MediaStorageSOPInstanceUID), str(meta.TransferSyntaxUID)
 
 
 def behind_header(data: bytes) -> bytes:
-    """The data set of a file: behind the group 2, whose length stands in its first element."""
+    """Return the data set that follows the file meta group (group 2), whose first element
+    gives its length.
+    """
     assert data[132:136] == b"\x02\0\0\0"
     return data[144 + int.from_bytes(data[140:144], "little") :]
 
 
 def images() -> list[Path]:
-    """What pydicom ships, as far as it is whole files with their meta information: each object once."""
-    found: dict[str, Path] = {}
+    """Return pydicom's sample files that are complete and have meta information, one per object."""
+    paths: dict[str, Path] = {}
     for path in images_in_each_syntax():
-        found.setdefault(instance_of(path), path)
-    return list(found.values())
+        paths.setdefault(instance_of(path), path)
+    return list(paths.values())
 
 
 def images_in_each_syntax() -> list[Path]:
-    """As `images`, but each object once in every transfer syntax in which it is there."""
+    """Like `images`, but return one file per object and transfer syntax."""
     import pydicom.data
     from pydicom.errors import InvalidDicomError
     from pydicom.filereader import dcmread
 
-    folder, found = Path(pydicom.data.__file__).parent / "test_files", {}
+    folder, paths = Path(pydicom.data.__file__).parent / "test_files", {}
     for path in sorted(folder.glob("*.dcm")):
         try:
             dataset = dcmread(path, stop_before_pixels=True)
             key = dataset.file_meta.MediaStorageSOPInstanceUID, dataset.file_meta.TransferSyntaxUID
         except (InvalidDicomError, AttributeError):
             continue
-        whole = path.read_bytes()[132:136] == b"\x02\0\0\0"
-        is_known = str(dataset.get("SOPClassUID")).startswith("1.2.840.10008.")  # dcmtk takes no others
-        if whole and is_known and dataset.get("SOPInstanceUID") == key[0] and "truncated" not in path.name:
-            found.setdefault(key, path)
-    return list(found.values())
+        has_meta = path.read_bytes()[132:136] == b"\x02\0\0\0"
+        is_known = str(dataset.get("SOPClassUID")).startswith("1.2.840.10008.")  # dcmtk requires this
+        if has_meta and is_known and dataset.get("SOPInstanceUID") == key[0] and "truncated" not in path.name:
+            paths.setdefault(key, path)
+    return list(paths.values())
 
 
 def send(*files: Path, title: str = "GATEWAY", port: int = PORT) -> subprocess.CompletedProcess[str]:
-    """With dcmsend, each in its own transfer syntax."""
+    """Send files with dcmsend, each in its own transfer syntax."""
     command = ["dcmsend", "-v", "--decompress-never", "-aec", title, "127.0.0.1", str(port)]
     return subprocess.run(
         [*command, *map(str, files)], capture_output=True, text=True, check=False, timeout=patience(60)
@@ -129,11 +132,11 @@ def send(*files: Path, title: str = "GATEWAY", port: int = PORT) -> subprocess.C
 def send_unchanged(
     files: list[Path], *, title: str = "GATEWAY", port: int = PORT, tls: ssl.SSLContext | None = None
 ) -> None:
-    """With pynetdicom, which sends what stands in the files; dcmtk writes lengths and padding its own way."""
+    """Send files byte for byte with pynetdicom. dcmtk would rewrite lengths and padding."""
     from pynetdicom import _config
     from pynetdicom.presentation import build_context
 
-    from drivers.dicom.child.waiting import WaitingAE  # the library's own loses an answer now and then
+    from drivers.dicom.child.waiting import WaitingAE  # pynetdicom's AE occasionally loses a response
 
     _config.STORE_SEND_CHUNKED_DATASET = True
     kinds = {
@@ -164,8 +167,8 @@ def documents(gateway: Gateway) -> dict[str, Any]:
 
 
 def children_of(parent: int) -> list[int]:
-    """Processes that it has started."""
-    return [int(word) for word in Path(f"/proc/{parent}/task/{parent}/children").read_text().split()]
+    """Return the PIDs of a process's children."""
+    return [int(pid) for pid in Path(f"/proc/{parent}/task/{parent}/children").read_text().split()]
 
 
 def run(folder: Path, *command: str) -> str:
@@ -176,7 +179,7 @@ def run(folder: Path, *command: str) -> str:
 
 
 def enlarge(source: Path, target: Path, size: int, *, instance: str = "1.2.3.4") -> None:
-    """An image with that many bytes of pixels, written without having them in memory."""
+    """Write a copy of an image with about `size` bytes of pixel data, without holding them in memory."""
     from pydicom.filereader import dcmread
 
     image = dcmread(source)

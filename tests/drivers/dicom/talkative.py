@@ -1,9 +1,10 @@
-"""DICOM peers that name the patient in every place that there is.
+"""DICOM peers that put the patient's identity into every possible field.
 
-`python -m tests.drivers.dicom.talkative archive NAME NUMBER`: an archive that prints its port. It gives
-images, and refuses to store, to move and to take procedure steps.
-`python -m tests.drivers.dicom.talkative modality NAME NUMBER PORT`: reports procedure steps to a gateway, and
-fetches what it has until the first image is there. It prints the statuses that it gets.
+`python -m tests.drivers.dicom.talkative archive NAME NUMBER` runs an archive and prints its port. It serves
+images and rejects store, move and procedure step requests.
+
+`python -m tests.drivers.dicom.talkative modality NAME NUMBER PORT` reports procedure steps to a gateway, then
+starts a retrieval and cancels it after the first image. It prints the statuses that it receives.
 """
 
 from __future__ import annotations
@@ -37,36 +38,36 @@ from pynetdicom.sop_class import (
     StudyRootQueryRetrieveInformationModelMove as Move,
 )
 
-IMAGES = 20  # enough that a caller can give up in time
+IMAGES = 20  # enough for a caller to cancel before the end
 
 
 def image(name: str, number: str, instance: str) -> Dataset:
-    """One without a picture."""
-    found = Dataset()
-    found.SOPClassUID, found.SOPInstanceUID, found.Modality = Image, instance, "OT"
-    found.StudyInstanceUID, found.SeriesInstanceUID = "1.2.3", "1.2.3.1"
-    found.PatientName, found.PatientID, found.PatientSex = name, number, "F"
-    found.file_meta = FileMetaDataset()
-    found.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
+    """Return an image object without pixel data."""
+    dataset = Dataset()
+    dataset.SOPClassUID, dataset.SOPInstanceUID, dataset.Modality = Image, instance, "OT"
+    dataset.StudyInstanceUID, dataset.SeriesInstanceUID = "1.2.3", "1.2.3.1"
+    dataset.PatientName, dataset.PatientID, dataset.PatientSex = name, number, "F"
+    dataset.file_meta = FileMetaDataset()
+    dataset.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
     file = io.BytesIO()
-    found.save_as(file, enforce_file_format=True)
+    dataset.save_as(file, enforce_file_format=True)
     file.seek(0)
     return dcmread(file)
 
 
-def refusal(status: int, said: str) -> Dataset:
-    found = Dataset()
-    found.Status, found.ErrorComment = status, said
-    return found
+def refusal(status: int, comment: str) -> Dataset:
+    dataset = Dataset()
+    dataset.Status, dataset.ErrorComment = status, comment
+    return dataset
 
 
 def archive(name: str, number: str) -> None:
-    said = f"{name} {number}"
+    patient = f"{name} {number}"
 
     def find(event: evt.Event) -> Iterator[tuple[int, Dataset | None]]:
         study = image(name, number, "1.2.3.1.1")
         study.QueryRetrieveLevel = event.identifier.QueryRetrieveLevel
-        study.StudyDescription = said
+        study.StudyDescription = patient
         yield 0xFF00, study
 
     def get(_event: evt.Event) -> Iterator[Any]:
@@ -75,11 +76,11 @@ def archive(name: str, number: str) -> None:
             yield 0xFF00, image(name, number, f"1.2.3.1.{instance}")
 
     def move(_event: evt.Event) -> Iterator[Any]:
-        yield None, None  # it knows nobody
+        yield None, None  # unknown move destination
 
     ae = AE(ae_title="ARCHIVE")
-    for one in (Find, Get, Move, Step):
-        ae.add_supported_context(one)
+    for sop_class in (Find, Get, Move, Step):
+        ae.add_supported_context(sop_class)
     ae.add_supported_context(Image, scu_role=True, scp_role=True)
     server = ae.start_server(
         ("127.0.0.1", 0),
@@ -88,9 +89,9 @@ def archive(name: str, number: str) -> None:
             (evt.EVT_C_FIND, find),
             (evt.EVT_C_GET, get),
             (evt.EVT_C_MOVE, move),
-            (evt.EVT_C_STORE, lambda _event: refusal(0xC000, said)),
-            (evt.EVT_N_CREATE, lambda _event: (refusal(0x0110, said), None)),
-            (evt.EVT_N_SET, lambda _event: (refusal(0x0110, said), None)),
+            (evt.EVT_C_STORE, lambda _event: refusal(0xC000, patient)),
+            (evt.EVT_N_CREATE, lambda _event: (refusal(0x0110, patient), None)),
+            (evt.EVT_N_SET, lambda _event: (refusal(0x0110, patient), None)),
         ],
     )
     assert server is not None
@@ -119,14 +120,14 @@ def modality(name: str, number: str, port: int) -> None:
     step = Dataset()
     step.PatientName, step.PatientID, step.PerformedProcedureStepDescription = name, number, name
     step.PerformedProcedureStepStatus = "IN PROGRESS"
-    for instance in ("1.9.1", "1.9.1"):  # the second time it is there
+    for instance in ("1.9.1", "1.9.1"):  # the second request is a duplicate
         print(f"create {gateway.send_n_create(step, Step, instance)[0].Status:04X}")
     for status in ("COMPLETED", name[:16].upper()):
         step.PerformedProcedureStepStatus = status
         print(f"set {gateway.send_n_set(step, Step, '1.9.1')[0].Status:04X}")
-    asked = Dataset()
-    asked.QueryRetrieveLevel, asked.PatientID = "PATIENT", number
-    last = [status.Status for status, _ in gateway.send_c_get(asked, PatientGet, msg_id=3)][-1]
+    query = Dataset()
+    query.QueryRetrieveLevel, query.PatientID = "PATIENT", number
+    last = [status.Status for status, _ in gateway.send_c_get(query, PatientGet, msg_id=3)][-1]
     print(f"get {last:04X}", flush=True)
     gateway.release()
 

@@ -1,4 +1,4 @@
-"""What becomes of an object by the status with which an archive answers."""
+"""Tests for the outcome of sending an object, depending on the archive's response status."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ EXPECTED = {
     0xA7FF: "again",
     0x0000: "taken",
     0x0213: "again",  # PS3.7, annex C: resource limitation
-    0xB000: "taken",  # PS3.4, B.2.3: with a warning, the object is stored
+    0xB000: "taken",  # PS3.4, B.2.3: stored with a warning
     0xB006: "taken",
     0xB007: "taken",
     0xBFFF: "taken",
@@ -37,7 +37,7 @@ EXPECTED = {
 }
 
 
-def test_only_success_and_warnings_end_a_transfer_and_a7xx_is_sent_again(tmp_path: Path) -> None:
+def test_success_and_warnings_complete_a_transfer_and_a7xx_is_retried(tmp_path: Path) -> None:
     statuses = iter(EXPECTED)
     archive = AE(ae_title="ARCHIVE")
     archive.add_supported_context(read_file_meta_info(IMAGE).MediaStorageSOPClassUID)
@@ -51,25 +51,26 @@ def test_only_success_and_warnings_end_a_transfer_and_a7xx_is_sent_again(tmp_pat
     )  # fmt: skip
 
     async def send_all() -> dict[int, str]:
-        words = {"driver": "dicom", "host": f"127.0.0.1:{port}", "title": "ARCHIVE"}
-        destination, found = DicomDestination(Model.model_validate(words)), {}
+        keys = {"driver": "dicom", "host": f"127.0.0.1:{port}", "title": "ARCHIVE"}
+        destination, outcomes = DicomDestination(Model.model_validate(keys)), {}
         destination.store_in(tmp_path)
         for status in EXPECTED:
             try:
-                refusal = await destination.send(image)
-                found[status] = "taken" if refusal is None else f"refused: {refusal}"
+                rejection = await destination.send(image)
+                outcomes[status] = "taken" if rejection is None else f"refused: {rejection}"
             except LinkError as error:
-                found[status] = f"again: {error}"
+                outcomes[status] = f"again: {error}"
         destination.close()
-        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})  # the end of its process
-        return found
+        # wait for the child process to exit
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+        return outcomes
 
     try:
-        found = asyncio.run(send_all())
+        outcomes = asyncio.run(send_all())
     finally:
         server.shutdown()
-    assert {status: text.partition(":")[0] for status, text in found.items()} == EXPECTED
-    for status, text in found.items():
+    assert {status: text.partition(":")[0] for status, text in outcomes.items()} == EXPECTED
+    for status, text in outcomes.items():
         assert text == "taken" or f"{status:04X}" in text
 
 
@@ -82,7 +83,7 @@ def test_only_success_and_warnings_end_a_transfer_and_a7xx_is_sent_again(tmp_pat
         pytest.param("hang", "within 2 s", "aaaaaabaca", [*OUTAGE, *OVERTAKEN[3:]], marks=pytest.mark.long),
     ],
 )
-def test_only_an_object_that_fails_alone_is_refused(
+def test_object_is_rejected_only_if_others_succeed(
     tmp_path: Path, failure: int | str, reason: str, ids: str, expected: list[str]
 ) -> None:
     current, over = [""], threading.Event()
@@ -103,10 +104,10 @@ def test_only_an_object_that_fails_alone_is_refused(
     server = archive.start_server(("127.0.0.1", 0), block=False, evt_handlers=handlers)
     data = IMAGE.read_bytes()
 
-    async def send_all(ids: str, refused: str) -> list[str]:
+    async def send_all(ids: str, policy: str) -> list[str]:
         host = f"127.0.0.1:{server.socket.getsockname()[1]}"
         model = Model.model_validate(
-            {"driver": "dicom", "host": host, "title": "ARCHIVE", "refused": refused}
+            {"driver": "dicom", "host": host, "title": "ARCHIVE", "refused": policy}
             | ({"timeout": "2s"} if failure == "hang" else {})
         )
         destination, outcomes = DicomDestination(model), []
@@ -138,7 +139,7 @@ def test_only_an_object_that_fails_alone_is_refused(
         server.shutdown()
 
 
-def test_a_full_archive_refuses_nothing_and_gets_a_limited_number_of_objects() -> None:
+def test_full_archive_rejects_nothing_and_postponed_objects_are_bounded() -> None:
     archive = OutOfResources()
     for number in range(POSTPONED_MAX):
         assert [archive.record_failure(number) for _ in range(9)][2:] == [Action.POSTPONE] * 7

@@ -21,19 +21,19 @@ FILES = Path(pydicom.data.__file__).with_name("test_files")
 
 
 def values(data_set, *, swap=False):
-    found = {}
+    by_tag = {}
     for element in data_set:
         if element.tag.is_private or not element.tag.element:
             continue
         if element.VR == "SQ":
-            found[element.tag] = [values(item, swap=swap) for item in element.value]
+            by_tag[element.tag] = [values(item, swap=swap) for item in element.value]
         elif element.VR == "OW" and swap:
             words = array("H", element.value)
             words.byteswap()
-            found[element.tag] = words.tobytes()
+            by_tag[element.tag] = words.tobytes()
         else:
-            found[element.tag] = element.value
-    return found
+            by_tag[element.tag] = element.value
+    return by_tag
 
 
 def convert(folder, body, source, target):
@@ -91,26 +91,26 @@ def test_big_endian_pixels_equal_those_of_the_little_endian_original(tmp_path):
     ],
     ids=["FD", "AT", "OF", "UN", "UN sequence", "private creator", "private", "too long for DS"],
 )
-def test_encoding_of_an_attribute(tmp_path, source, body, expected):
+def test_attribute_is_reencoded(tmp_path, source, body, expected):
     assert convert(tmp_path, bytes.fromhex(body), source, EXPLICIT) == bytes.fromhex(expected)
 
 
 @pytest.mark.parametrize(
     ("source", "body", "reason"),
     [
-        (EXPLICIT, "10001000 504e 0400 4142", "ends in the middle"),
+        (EXPLICIT, "10001000 504e 0400 4142", "truncated in the middle"),
         (EXPLICIT, "10001000 02000000 4142", "not encoded as"),
         (EXPLICIT, "e07f1000 4f42 0000 ffffffff", "undefined length"),
         (EXPLICIT, "08004011 5351 0000 04000000 feff00e0 00000000", "beyond the end"),
         (IMPLICIT, "08004011 ffffffff feff00e0 ffffffff" * 100, "nested"),
         (BIG_ENDIAN, "00091001 554c 0002 0102", "not valid for UL"),
         (BIG_ENDIAN, "00280100 5553 0002 0020 7fe00010 4f57 0000 00000004 01020304", "ambiguous"),
-        (DEFLATED, "ff" * 16, "damaged"),
-        (DEFLATED, "01 2000 dfff 10001000 504e 0000", "ends in the middle"),
+        (DEFLATED, "ff" * 16, "corrupt"),
+        (DEFLATED, "01 2000 dfff 10001000 504e 0000", "truncated in the middle"),
     ],
     ids=lambda value: value[:20],
 )
-def test_malformed_objects_are_refused(tmp_path, source, body, reason):
+def test_malformed_objects_are_rejected(tmp_path, source, body, reason):
     with pytest.raises(ConversionError, match=reason):
         convert(tmp_path, bytes.fromhex(body), source, IMPLICIT)
 

@@ -1,4 +1,4 @@
-"""Attributes of objects as pydicom reads them, and what happens to files that are none."""
+"""Tests for reading attributes, compared with pydicom, and for handling non-DICOM files."""
 
 from __future__ import annotations
 
@@ -21,31 +21,31 @@ FILES = sorted((Path(pydicom.data.__file__).parent / "test_files").glob("*.dcm")
 
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_the_same_attributes_as_pydicom(path: Path) -> None:
+def test_attributes_match_pydicom(path: Path) -> None:
     data = path.read_bytes()
     try:
-        theirs = dcmread(path, stop_before_pixels=True)
+        reference = dcmread(path, stop_before_pixels=True)
     except InvalidDicomError:
         with pytest.raises(ValueError, match="expected a DICOM file"):
             KIND.look(data)
         return
-    if "TransferSyntaxUID" not in theirs.file_meta or path.name in {"badVR.dcm", "SC_rgb_jpeg.dcm"}:
-        return  # pydicom guesses
-    ours = KIND.look(data)
+    if "TransferSyntaxUID" not in reference.file_meta or path.name in {"badVR.dcm", "SC_rgb_jpeg.dcm"}:
+        return  # pydicom guesses the encoding
+    parsed = KIND.look(data)
     for keyword, attribute in ATTRIBUTES.items():
         if keyword == "TransferSyntaxUID":
             continue
-        found, expected = KIND.select(keyword)(ours), theirs.get(keyword)
+        actual, expected = KIND.select(keyword)(parsed), reference.get(keyword)
         if expected is None or expected == "" or expected == []:
-            assert found in {ABSENT, None}, keyword
+            assert actual in {ABSENT, None}, keyword
         elif attribute.vr == "US":
-            assert found == expected, keyword
+            assert actual == expected, keyword
         else:
             first = expected[0] if isinstance(expected, list | pydicom.multival.MultiValue) else expected
-            assert str(found).strip() == str(first).strip(), keyword
+            assert str(actual).strip() == str(first).strip(), keyword
 
 
-def test_places_by_name_and_by_tag() -> None:
+def test_attributes_are_selected_by_keyword_and_by_tag() -> None:
     part = KIND.look((FILES[0].parent / "CT_small.dcm").read_bytes())
     assert KIND.select("Modality")(part) == KIND.select("(0008,0060)")(part) == "CT"
     assert KIND.select("ImageType[2]")(part) == "PRIMARY"
@@ -55,7 +55,7 @@ def test_places_by_name_and_by_tag() -> None:
         parse_place("Modalty")
 
 
-def test_spoiled_objects_are_read_or_refused() -> None:
+def test_corrupt_objects_are_parsed_or_rejected() -> None:
     chance = random.Random(4)
     data = (FILES[0].parent / "nested_priv_SQ.dcm").read_bytes()
     for _ in range(3000):
@@ -64,14 +64,14 @@ def test_spoiled_objects_are_read_or_refused() -> None:
             if spoiled:
                 spoiled[chance.randrange(len(spoiled))] = chance.randrange(256)
         try:
-            found = read(bytes(spoiled))
+            dataset = read(bytes(spoiled))
         except ValueError:
             continue
         for attribute in ATTRIBUTES.values():
-            found.values(attribute.tag, attribute.vr)
+            dataset.values(attribute.tag, attribute.vr)
 
 
-def test_the_head_of_an_association() -> None:
+def test_association_request_header_is_parsed() -> None:
     head = bytes([1, 0, 0, 0, 0, 200, 0, 1, 0, 0]) + b"GATEWAY         " + b"CT1             "
     assert len(head) == REQUEST_HEAD_BYTES
     assert read_request(head) == ("GATEWAY", "CT1")

@@ -19,24 +19,24 @@ UNENCODABLE = "\ud800"
 
 
 def start(path: Path, uids: dict[str, str]) -> tuple[ComponentState, list[tuple[str, str]]]:
-    """Run a keeper over these documents. Return its state and the content of the index."""
+    """Run an `IndexKeeper` over these documents. Return its state and the content of the index."""
 
     def archived(*, after: str) -> Iterator[ArchivedDocument]:
         return (ArchivedDocument(id=id_, fields={"SOPInstanceUID": uids[id_]}) for id_ in uids if id_ > after)
 
     async def main() -> ComponentState:
-        keeper = IndexKeeper(LoopWorker("index"))
-        task = asyncio.create_task(keeper.run(path, SimpleNamespace(archived=archived)))
+        indexer = IndexKeeper(LoopWorker("index"))
+        task = asyncio.create_task(indexer.run(path, SimpleNamespace(archived=archived)))
         await asyncio.sleep(1)
         task.cancel()
-        return keeper.component("ct").state
+        return indexer.component("ct").state
 
     state = run(main())
     with closing(ObjectIndex(path)) as index:
         return state, index.documents({})
 
 
-def test_it_is_a_finding_after_a_restart_until_it_is_indexed(tmp_path: Path) -> None:
+def test_skipped_object_degrades_index_across_restarts_until_indexed(tmp_path: Path) -> None:
     uids = {"1/1": "1.1", "1/2": UNENCODABLE, "1/3": "1.3"}
     for _ in range(2):
         assert start(tmp_path / "index", uids) == (ComponentState.DEGRADED, [("1/1", "1.1"), ("1/3", "1.3")])
@@ -44,7 +44,7 @@ def test_it_is_a_finding_after_a_restart_until_it_is_indexed(tmp_path: Path) -> 
     assert start(tmp_path / "index", uids) == (ComponentState.OK, list(uids.items()))
 
 
-def test_it_is_forgotten_when_it_expires(tmp_path: Path) -> None:
+def test_skipped_object_is_removed_when_it_expires(tmp_path: Path) -> None:
     with closing(ObjectIndex(tmp_path / "index")) as index:
         index.skip("1/2")
         index.remove_before("1/2")

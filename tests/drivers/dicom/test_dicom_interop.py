@@ -1,4 +1,4 @@
-"""DICOM objects between the programs of dcmtk, through a real gateway."""
+"""Interoperability tests that send DICOM objects between dcmtk programs through a real gateway."""
 
 from __future__ import annotations
 
@@ -34,42 +34,42 @@ def test_every_transfer_syntax_passes_unchanged(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_who_may_call_and_who_is_turned_away(tmp_path: Path) -> None:
+def test_callers_are_accepted_or_rejected_by_title_and_address(tmp_path: Path) -> None:
     run_apart(associations.who_may_call, tmp_path)
 
 
 @pytest.mark.long
-def test_open_associations_cost_no_thread(tmp_path: Path) -> None:
+def test_idle_associations_use_no_thread(tmp_path: Path) -> None:
     run_apart(associations.open_associations, tmp_path)
 
 
-def test_an_association_to_an_archive_sleeps_between_objects(tmp_path: Path) -> None:
+def test_archive_association_is_idle_between_objects(tmp_path: Path) -> None:
     run_apart(associations.kept_association, tmp_path)
 
 
 @pytest.mark.long
-def test_services_are_those_of_the_conformance_statement(tmp_path: Path) -> None:
+def test_services_match_the_conformance_statement(tmp_path: Path) -> None:
     run_apart(associations.as_the_conformance_statement_says, tmp_path)
 
 
 @pytest.mark.long
 @reaches("drivers.dicom.config.DicomSource.associations")
-def test_too_many_callers_and_silent_ones(tmp_path: Path) -> None:
+def test_excess_callers_are_rejected_and_idle_ones_dropped(tmp_path: Path) -> None:
     run_apart(associations.too_many_callers, tmp_path)
 
 
 @pytest.mark.long
-def test_nonsense_ends_one_association(tmp_path: Path) -> None:
+def test_invalid_pdu_ends_only_its_association(tmp_path: Path) -> None:
     run_apart(associations.nonsense, tmp_path)
 
 
 @pytest.mark.long
-def test_modalities_keep_what_there_is_no_room_for(tmp_path: Path) -> None:
+def test_objects_are_rejected_when_storage_is_full(tmp_path: Path) -> None:
     run_apart(storage.no_room, tmp_path)
 
 
 @pytest.mark.long
-def test_a_full_disk_is_told_and_empties(tmp_path: Path) -> None:
+def test_full_disk_is_reported_and_recovers(tmp_path: Path) -> None:
     run_apart(storage.a_full_disk, tmp_path)
 
 
@@ -79,32 +79,32 @@ def test_wireshark_reads_what_the_gateway_sends(tmp_path: Path) -> None:
     run_apart(storage.what_wireshark_reads, tmp_path)
 
 
-def test_nothing_acknowledged_is_lost(tmp_path: Path) -> None:
+def test_acknowledged_objects_survive_kills(tmp_path: Path) -> None:
     run_apart(storage.kills, tmp_path)
 
 
 @pytest.mark.long
-def test_certificates_of_both_ends(tmp_path: Path) -> None:
+def test_mutual_tls(tmp_path: Path) -> None:
     run_apart(associations.with_tls, tmp_path)
 
 
 @pytest.mark.long
-def test_an_object_that_breaks_off_and_one_of_300_mb(tmp_path: Path) -> None:
+def test_interrupted_transfer_and_300_mb_object(tmp_path: Path) -> None:
     run_apart(storage.broken_off, tmp_path)
 
 
 @pytest.mark.long
-def test_what_came_in_is_found_and_fetched(tmp_path: Path) -> None:
+def test_received_objects_can_be_queried_and_retrieved(tmp_path: Path) -> None:
     run_apart(retrieval.search_and_fetch, tmp_path)
 
 
 @pytest.mark.long
-def test_an_object_of_another_class_than_its_sender_says(tmp_path: Path) -> None:
+def test_object_with_mismatched_sop_class(tmp_path: Path) -> None:
     run_apart(storage.another_class, tmp_path)
 
 
 @pytest.mark.long
-def test_an_object_that_the_archive_cannot_take(tmp_path: Path) -> None:
+def test_object_that_archive_does_not_accept(tmp_path: Path) -> None:
     run_apart(storage.an_object_that_the_archive_cannot_take, tmp_path)
 
 
@@ -114,37 +114,37 @@ def test_an_archive_commits_on_the_same_association(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_an_archive_that_commits_late_holds_up_nobody(tmp_path: Path) -> None:
+def test_late_commitment_does_not_block_other_objects(tmp_path: Path) -> None:
     run_apart(commitment.an_archive_that_takes_its_time, tmp_path)
 
 
 @pytest.mark.long
-def test_studies_are_fetched_by_hand(tmp_path: Path) -> None:
+def test_studies_are_fetched_manually(tmp_path: Path) -> None:
     require("Orthanc")
     run_apart(fetching.fetched_by_hand, tmp_path)
 
 
 @pytest.mark.long
-def test_who_breaks_off_tells_the_archive(tmp_path: Path) -> None:
+def test_cancelled_fetch_is_cancelled_at_the_archive(tmp_path: Path) -> None:
     run_apart(fetching.cancelled, tmp_path)
 
 
 @pytest.mark.long
-def test_earlier_studies_are_fetched_for_an_order(tmp_path: Path) -> None:
+def test_prior_studies_are_fetched_for_an_order(tmp_path: Path) -> None:
     require("Orthanc")
     run_apart(fetching.earlier_studies_for_an_order, tmp_path)
 
 
 @pytest.mark.long
-def test_a_simulated_scanner_and_probes(tmp_path: Path) -> None:
+def test_simulator_and_probe_tools(tmp_path: Path) -> None:
     run_apart(tools.tools, tmp_path)
 
 
 @pytest.mark.long
-def test_an_archive_gets_objects_without_the_patient(tmp_path: Path) -> None:
+def test_archive_receives_deidentified_objects(tmp_path: Path) -> None:
     run_apart(deidentified.without_the_patient, tmp_path)
 
 
 @pytest.mark.long
-def test_a_modality_is_told_what_the_archive_has_committed_to(tmp_path: Path) -> None:
+def test_archive_commitment_is_reported_to_modality(tmp_path: Path) -> None:
     run_apart(commitment.commitment_to_a_modality, tmp_path)

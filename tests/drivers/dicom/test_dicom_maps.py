@@ -1,4 +1,4 @@
-"""Key attributes of images as messages, by maps. Pixels never leave that way."""
+"""Tests for maps that publish key attributes of images as messages. Pixel data is never included."""
 
 from __future__ import annotations
 
@@ -42,35 +42,35 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "image.yaml"
 
 
-def test_cases_have_attributes_instead_of_files(path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_map_cases_give_attributes_instead_of_files(path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert check_document_map(path) == 0
     path.write_text(MAP.replace("{Modality: CT, StationName", "{Modality: MR, StationName"))
     assert check_document_map(path) == 1
     assert "1 wrong" in capsys.readouterr().out
 
 
-def test_the_map_in_the_manual(tmp_path: Path) -> None:
+def test_map_in_the_manual_is_valid(tmp_path: Path) -> None:
     text = (Path(__file__).parents[3] / "drivers/dicom/README.md").read_text()
     (block,) = re.findall(r"^```yaml map\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     (tmp_path / "images.yaml").write_text(block)
     assert check_document_map(tmp_path / "images.yaml") == 0
 
 
-def test_of_a_large_image_only_the_beginning_is_read(path: Path) -> None:
+def test_only_the_head_of_a_large_image_is_read(path: Path) -> None:
     translator = document_translator(load_document_map(path), gateway="gw1", site="clinic")
     data = (Path(pydicom.data.__file__).parent / "test_files/CT_small.dcm").read_bytes()
     large = msgspec.structs.replace(Document.of("dicom", data), data=None, size_bytes=500_000_000)
-    asked = []
+    requested = []
 
     def load(most: int) -> bytes:
-        asked.append(most)
+        requested.append(most)
         return data
 
     assert unfit(large, [("m", translator)], load) == frozenset()
-    found = written(large, Translation(maps=("m",)), {"m": translator}, load)
-    assert asked == [KIND.head_bytes] * 2
-    assert found[1].topic == b"images/clinic/CT"
-    assert json.loads(found[1].document.data) == {
+    messages = written(large, Translation(maps=("m",)), {"m": translator}, load)
+    assert requested == [KIND.head_bytes] * 2
+    assert messages[1].topic == b"images/clinic/CT"
+    assert json.loads(messages[1].document.data) == {
         "modality": "CT",
         "station": "CT01_OC0",
         "rows": 128,
@@ -79,7 +79,7 @@ def test_of_a_large_image_only_the_beginning_is_read(path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["CT_small.dcm", "MR_small_bigendian.dcm", "image_dfl.dcm", "JPEG2000.dcm"])
-def test_pixels_have_no_place_in_messages(name: str) -> None:
+def test_pixel_data_cannot_be_selected(name: str) -> None:
     part = KIND.look((Path(pydicom.data.__file__).parent / "test_files" / name).read_bytes())
     assert KIND.select("Modality")(part) is not ABSENT
     assert KIND.select("(7FE0,0010)")(part) is ABSENT

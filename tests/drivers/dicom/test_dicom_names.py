@@ -25,7 +25,7 @@ CHINESE = b"Zhang=\x1b$)A\xd5\xc5^\x1b$)A\xd0\xa1\xb6\xab"
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_the_same_names_as_pydicom(path):
+def test_patient_names_match_pydicom(path):
     name = "".join(read(path.read_bytes()).values(NAME, "PN"))
     assert name.rstrip("=") == str(dcmread(path).get("PatientName", ""))
 
@@ -48,7 +48,7 @@ def test_code_extensions(sets, data, expected):
     assert DataSet({NAME: Element("PN", data)}, initial_codec(sets)).values(NAME) == expected
 
 
-def test_queries_and_answers_in_gb2312(monkeypatch):
+def test_queries_and_responses_in_gb2312(monkeypatch):
     monkeypatch.setattr(charset, "handled_encodings", charset.handled_encodings)  # restored afterwards
     handle_gb2312_escapes()
     encodings = charset.convert_encodings(["", "ISO 2022 IR 58"])
@@ -83,7 +83,7 @@ def index(tmp_path):
 
 
 def studies(index, **keys):
-    return "".join(one["StudyInstanceUID"] for one in index.find("STUDY", keys))
+    return "".join(study["StudyInstanceUID"] for study in index.find("STUDY", keys))
 
 
 def test_names_match_in_any_script(index):
@@ -97,7 +97,7 @@ def test_names_match_in_any_script(index):
 
 def test_modalities_select_whole_studies(index):
     expected = {"MR": "2", "SR\\US": "13", "?R": "12", "XA": "", "": "1234", "*": "1234"}
-    assert {one: studies(index, ModalitiesInStudy=one) for one in expected} == expected
+    assert {modality: studies(index, ModalitiesInStudy=modality) for modality in expected} == expected
     (study,) = index.find("STUDY", {"ModalitiesInStudy": "SR"})
     assert (study["objects"], sorted(study["modalities"].split("\\"))) == ("2", ["CT", "SR"])
 

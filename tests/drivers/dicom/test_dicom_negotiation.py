@@ -30,8 +30,8 @@ class Peer:
 
     def __init__(self, folder, classes, syntaxes):
         self.folder, self.received, self.ae = folder, [], AE()
-        for one in classes:
-            self.ae.add_supported_context(one, syntaxes)
+        for sop_class in classes:
+            self.ae.add_supported_context(sop_class, syntaxes)
         handlers = [(evt.EVT_C_STORE, self._store)]
         self.port = self.ae.start_server(("127.0.0.1", 0), block=False, evt_handlers=handlers).server_address[
             1
@@ -61,20 +61,22 @@ def archive(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("more", [[], [Verification]])
-def test_an_unsupported_class_is_refused_even_as_the_first_object(archive, more):
+def test_unsupported_class_is_rejected_even_as_the_first_object(archive, more):
     peer = archive([CTImageStorage, *more], [EXPLICIT, IMPLICIT])
-    assert "takes no MR Image Storage" in peer.send("MR_small")["refused"]
+    assert "does not accept MR Image Storage" in peer.send("MR_small")["refused"]
     assert peer.send("CT_small") == STORED
 
 
 @pytest.mark.parametrize("syntax", [IMPLICIT, EXPLICIT])
 def test_uncompressed_objects_are_converted(archive, tmp_path, syntax):
     peer = archive([MRImageStorage, SecondaryCaptureImageStorage], [syntax])
-    assert "takes no" in peer.send("MR_small_RLE")["refused"]
+    assert "does not accept" in peer.send("MR_small_RLE")["refused"]
     for name in ("MR_small", "MR_small_implicit", "MR_small_bigendian", "image_dfl"):
         assert peer.send(name) == STORED
     pixels = [dcmread(FILES / f"{name}.dcm").PixelData for name in (*["MR_small"] * 3, "image_dfl")]
-    assert [(used, found.PixelData) for used, _, found in peer.received] == [(syntax, one) for one in pixels]
+    assert [(used, dataset.PixelData) for used, _, dataset in peer.received] == [
+        (syntax, data) for data in pixels
+    ]
     assert [path.name for path in tmp_path.iterdir()] == ["1.out"]
 
 
@@ -85,11 +87,11 @@ def test_an_accepted_syntax_is_not_converted(archive):
         assert peer.received[-1][1] == behind_header((FILES / f"{name}.dcm").read_bytes())
 
 
-def test_a_malformed_object_is_refused(archive):
-    assert "ends in the middle" in archive([MRImageStorage], [IMPLICIT]).send("MR_truncated")["refused"]
+def test_malformed_object_is_rejected(archive):
+    assert "truncated in the middle" in archive([MRImageStorage], [IMPLICIT]).send("MR_truncated")["refused"]
 
 
-def test_an_invalid_uid_is_refused(archive, tmp_path):
+def test_invalid_uid_is_rejected(archive, tmp_path):
     image = dcmread(FILES / "MR_small.dcm")
     image.SOPClassUID = image.file_meta.MediaStorageSOPClassUID = "1." * 40 + "1"
     image.save_as(tmp_path / "long.dcm")

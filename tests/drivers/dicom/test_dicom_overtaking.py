@@ -1,4 +1,4 @@
-"""Which objects may overtake those that an archive fails to store."""
+"""Tests for which objects may overtake those that an archive fails to store."""
 
 from __future__ import annotations
 
@@ -43,15 +43,17 @@ def test_a_correction_waits_for_the_earlier_version(tmp_path: Path) -> None:
 
     async def work() -> list[str | None]:
         host = f"127.0.0.1:{server.socket.getsockname()[1]}"
-        one = DicomDestination(Model.model_validate({"driver": "dicom", "host": host, "title": "ARCHIVE"}))
-        one.store_in(tmp_path)
+        destination = DicomDestination(
+            Model.model_validate({"driver": "dicom", "host": host, "title": "ARCHIVE"})
+        )
+        destination.store_in(tmp_path)
         outcomes = []
         for patient in "aaabab":
             try:
-                outcomes.append(await one.send(version(patient)))
+                outcomes.append(await destination.send(version(patient)))
             except (LinkError, ConfirmationFollows):
                 outcomes.append("queued")
-        one.close()
+        destination.close()
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
         return outcomes
 
@@ -59,7 +61,7 @@ def test_a_correction_waits_for_the_earlier_version(tmp_path: Path) -> None:
         assert asyncio.run(work())[3:] == [
             "queued",
             None,
-            "the archive answered 0111: duplicate SOP instance",
+            "the archive responded with status 0111: duplicate SOP instance",
         ]
     finally:
         server.shutdown()
@@ -83,4 +85,4 @@ def test_a_rejected_series_does_not_block_another() -> None:
     assert all(archive.should_skip(number, "bad") for number in range(POSTPONED_MAX, 500))
     assert not archive.should_skip("other", "good")
     assert not archive.should_skip(0, "bad")
-    assert not archive.should_skip(499, "bad")  # nothing has failed since its last turn
+    assert not archive.should_skip(499, "bad")  # nothing has failed since it was last skipped

@@ -1,4 +1,4 @@
-"""One address cannot take all associations."""
+"""A single address cannot use up all associations."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.declared_limits import reaches
 
 
 @reaches("drivers.dicom.config.DicomSource.per_caller")
-def test_an_address_at_its_limit_is_refused_while_others_are_admitted() -> None:
+def test_address_at_its_limit_is_rejected_while_others_are_admitted() -> None:
     table = Associations(20, per_caller=2)
     with socket.socket() as unused:
         for number in (1, 2):

@@ -1,4 +1,4 @@
-"""One object does not stop a DICOM source, its query index, its worklist or a destination."""
+"""A single bad object does not stop a DICOM source, its query index, its worklist or a destination."""
 
 from __future__ import annotations
 
@@ -79,7 +79,8 @@ def test_c_store_gets_a700_while_no_file_can_be_created(tmp_path: Path) -> None:
             folder.mkdir()
             assert await asyncio.to_thread(store, receiver.bound[1]) == 0
             assert (receiver.trouble, len(stored)) == ("", 1)
-        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})  # the end of its process
+        # wait for the child process to exit
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
         receiver.close()
 
     asyncio.run(main())
@@ -117,9 +118,9 @@ def test_the_process_reports_whether_the_object_is_at_fault(error: Exception, is
     def work(_message: object) -> dict[str, object]:
         raise error
 
-    answers: list[dict[str, object]] = []
-    answer(SimpleNamespace(tell=answers.append), work, {"number": 1})
-    assert ("poison" in answers[0]) == is_poison
+    responses: list[dict[str, object]] = []
+    answer(SimpleNamespace(tell=responses.append), work, {"number": 1})
+    assert ("poison" in responses[0]) == is_poison
 
 
 def test_an_object_that_cannot_be_indexed_is_skipped(tmp_path: Path) -> None:
@@ -130,11 +131,11 @@ def test_an_object_that_cannot_be_indexed_is_skipped(tmp_path: Path) -> None:
 
     async def main() -> None:
         thread = PatientThread("test")
-        keeper = IndexKeeper(thread)
-        async with running(keeper.run(tmp_path / "index", SimpleNamespace(archived=archived))):
-            await until(lambda: keeper.component("ct").progress == 3 and not thread.waiting)
+        indexer = IndexKeeper(thread)
+        async with running(indexer.run(tmp_path / "index", SimpleNamespace(archived=archived))):
+            await until(lambda: indexer.component("ct").progress == 3 and not thread.waiting)
         thread.close()
-        component = keeper.component("ct")
+        component = indexer.component("ct")
         assert component.state is ComponentState.DEGRADED
         assert "document 1/2" in component.reason
 
@@ -146,22 +147,24 @@ def test_an_object_that_cannot_be_indexed_is_skipped(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("ids", "statuses"), [([7, "good"], [0xFF00]), ([7], [0xC000])])
 @pytest.mark.filterwarnings("ignore")
-def test_a_worklist_entry_that_cannot_be_encoded_hides_no_other(
+def test_unencodable_worklist_entry_does_not_hide_others(
     ids: list[object], statuses: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(worklist_module, "caller_of", lambda _event: "CT")
     monkeypatch.setattr(worklist_module, "config", SimpleNamespace(settings=SimpleNamespace(), IGNORE=0))
     messages: list[dict[str, object]] = []
     search = worklist_module.WorklistSearch(
-        SimpleNamespace(entries=lambda: [{STATE: "SCHEDULED", "PatientID": one} for one in ids]),
+        SimpleNamespace(
+            entries=lambda: [{STATE: "SCHEDULED", "PatientID": patient_id} for patient_id in ids]
+        ),
         SimpleNamespace(may_work=lambda _caller: True),
         SimpleNamespace(tell=messages.append),
     )
-    asked = Dataset()
-    asked.PatientID = ""
+    query = Dataset()
+    query.PatientID = ""
     context = SimpleNamespace(transfer_syntax=ImplicitVRLittleEndian)
-    found = search.find(SimpleNamespace(identifier=asked, is_cancelled=False, context=context))
-    assert [status for status, _ in found] == statuses
+    responses = search.find(SimpleNamespace(identifier=query, is_cancelled=False, context=context))
+    assert [status for status, _ in responses] == statuses
     receiver = DicomReceiver(SourceModel.model_validate({"driver": "dicom", "listen": "127.0.0.1:0"}))
 
     def warnings_after(message: dict[str, object]) -> tuple[str, ...]:
@@ -170,8 +173,8 @@ def test_a_worklist_entry_that_cannot_be_encoded_hides_no_other(
         return source.warnings
 
     (warning,) = warnings_after(messages[-1])
-    assert warning.startswith("the last worklist answer to CT left out 1 entry: processing it raised ")
+    assert warning.startswith("the last worklist response to CT omitted 1 entry: processing it raised ")
     ids = ["good"]
-    list(search.find(SimpleNamespace(identifier=asked, is_cancelled=False, context=context)))
+    list(search.find(SimpleNamespace(identifier=query, is_cancelled=False, context=context)))
     assert warnings_after({**messages[-1], "by": "MR"}) == (warning,)
     assert warnings_after(messages[-1]) == ()

@@ -1,6 +1,6 @@
-"""Each service with dcmtk and with Orthanc, in both roles, without and with TLS: `scenarios/services.py`.
+"""Test each service against dcmtk and Orthanc, in both roles, with and without TLS (`scenarios/services.py`).
 
-The quickest of each kind are in `test_dicom_interop.py`, and run each time.
+The fastest test of each kind is in `test_dicom_interop.py` and is part of every run.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 @pytest.fixture(autouse=True)
 def _peers() -> None:
-    for one in ("dcmtk", "ip", "socat"):
-        require(one)
+    for program in ("dcmtk", "ip", "socat"):
+        require(program)
 
 
 def test_every_service_with_dcmtk(tmp_path: Path) -> None:

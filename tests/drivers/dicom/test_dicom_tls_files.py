@@ -1,4 +1,4 @@
-"""Certificates that cannot be used: both ends say which file it is, and start no process for nothing."""
+"""With an unusable certificate, sources and destinations name the file and start no child process."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.certificates import Authority
 
 @pytest.fixture
 def keys(tmp_path: Path) -> dict[str, Any]:
-    """A certificate with the key of another one."""
+    """Return TLS settings whose certificate and key do not match."""
     authority = Authority(tmp_path, "clinic")
     certificate, _ = authority.issue("gateway")
     _, key = authority.issue("other")
@@ -43,7 +43,9 @@ def test_a_destination_names_the_file(keys: dict[str, Any], tmp_path: Path) -> N
         finally:
             destination.close()
 
-    with pytest.raises(LinkError, match=r"TLS: found .*gateway\.pem with .*other\.key, which do not work"):
+    with pytest.raises(
+        LinkError, match=r"TLS: found .*gateway\.pem with .*other\.key, which are not a valid pair"
+    ):
         asyncio.run(send())
 
 
@@ -52,10 +54,10 @@ def test_a_source_names_the_file(keys: dict[str, Any], tmp_path: Path) -> None:
         receiver = DicomReceiver(SourceModel.model_validate({**keys, "listen": "127.0.0.1:0"}))
         receiver.store_in(tmp_path)
         task = asyncio.create_task(receiver.run(None))
-        await asyncio.sleep(0)  # it tries at once
+        await asyncio.sleep(0)  # the first attempt is immediate
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         receiver.close()
         return receiver.trouble
 
-    assert "other.key, which do not work together" in asyncio.run(listen())
+    assert "other.key, which are not a valid pair" in asyncio.run(listen())

@@ -1,4 +1,4 @@
-"""`gateway validate dicom`: files that pydicom writes and reads, and what is wrong with them."""
+"""Tests for the findings of `gateway validate dicom` on files written with pydicom."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ FILES = Path(pydicom.data.__file__).parent / "test_files"
 
 
 def found(data: bytes) -> list[tuple[str, str]]:
-    return [(one.place, one.found) for one in validate(data).findings]
+    return [(finding.place, finding.found) for finding in validate(data).findings]
 
 
-def test_a_usual_image_has_no_faults() -> None:
+def test_valid_image_has_no_findings() -> None:
     verdict = validate((FILES / "CT_small.dcm").read_bytes())
     assert verdict.findings == ()
     assert verdict.summary.startswith("CT, ")
@@ -36,17 +36,17 @@ def test_a_usual_image_has_no_faults() -> None:
         ("Modality", "ct", "'ct'"),
     ],
 )
-def test_a_wrong_value_is_told_with_its_attribute(keyword: str, value: str, told: str) -> None:
+def test_invalid_value_is_reported_with_its_attribute(keyword: str, value: str, told: str) -> None:
     image, data = dcmread(FILES / "CT_small.dcm"), BytesIO()
     image[keyword]._value = value
     image.save_as(data)
     assert (keyword, told) in found(data.getvalue())
 
 
-def test_what_is_no_object_is_said() -> None:
-    assert found(b"%PDF-1.4") == [("", "no DICM behind the preamble")]
+def test_non_dicom_file_is_reported() -> None:
+    assert found(b"%PDF-1.4") == [("", "no DICM after the preamble")]
 
 
 @pytest.mark.parametrize("size", range(0, 4000, 37))
-def test_a_file_that_ends_early_has_a_verdict(size: int) -> None:
+def test_truncated_file_gets_a_verdict(size: int) -> None:
     assert validate((FILES / "MR_small.dcm").read_bytes()[:size]).summary

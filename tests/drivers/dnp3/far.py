@@ -1,4 +1,4 @@
-"""A master's driver made from YAML, in virtual time, in front of outstations that a test scripts."""
+"""Rig that runs a master driver, configured from YAML, in virtual time against scripted outstations."""
 
 from __future__ import annotations
 
@@ -35,24 +35,28 @@ ALL = frozenset(FUNCTIONS.values()) - {Function.CONFIRM, Function.READ}
 
 
 class Outstation:
-    """Ours, with a plant. It carries out all it is asked; `judge` says what becomes of controls."""
+    """The gateway's outstation session with a `Plant`.
+
+    It executes every request; `judge` sets the status of controls.
+    """
 
     def __init__(self, **settings: object) -> None:
         self.plant = Plant(g1=8, g3=2, g10=4, g20=4, g30=8, g40=4)
         self.buffer = EventBuffer((1000, 1000, 1000))
-        made = OutstationSettings(**{"functions": ALL, "confirm_s": 5, **settings})  # type: ignore[arg-type]  # as given
-        self.session = OutstationSession(self.plant, made, self.buffer)
+        # as given
+        config = OutstationSettings(**{"functions": ALL, "confirm_s": 5, **settings})  # type: ignore[arg-type]
+        self.session = OutstationSession(self.plant, config, self.buffer)
         self.asked: list[Asked] = []
         self.heard: list[Event] = []
         self.confirmed: list[object] = []
-        self.judge: Callable[[Asked], Status] = lambda _asked: Status.SUCCESS
+        self.judge: Callable[[Asked], Status] = lambda _request: Status.SUCCESS
         self.answers: Callable[[Asked], tuple[list[Objects], Indications] | None] | None = None
         self.made = 0
 
     def event(
         self, value: float, *, point: int = 0, event_class: int = 1, flags: int = ONLINE, time_ms: int = 0
     ) -> None:
-        """An analog input changed."""
+        """Queue a change event for an analog input."""
         self.made += 1
         event = point_event(32, 7 if time_ms else 5, point, flags, value, time_ms, self.made)
         self.buffer.add(event_class, [event], now_ns())
@@ -65,11 +69,11 @@ class Outstation:
             return
         self.asked.append(event)
         if self.answers is not None:
-            answer = self.answers(event)
-            if answer is None:
+            response = self.answers(event)
+            if response is None:
                 return
-            objects, refusal = answer
-            self.session.answer(event.number, now_ns(), objects, refusal)
+            objects, error_bits = response
+            self.session.answer(event.number, now_ns(), objects, error_bits)
             return
         if event.function == Function.WRITE and event.objects[0].group == 50:
             self.session.state &= ~Indications.NEED_TIME
@@ -79,22 +83,22 @@ class Outstation:
             self.session.answer(event.number, now_ns(), echo)
 
     def names(self) -> list[str]:
-        """What it was asked, besides reads."""
-        return [Function(one.function).name for one in self.asked]
+        """Return the function names of the requests received, except reads."""
+        return [Function(request.function).name for request in self.asked]
 
 
 class Far:
-    """The other end of a link: one or several outstations, over connections with a delay."""
+    """The remote end of a link: one or more outstations behind a connection with latency."""
 
     def __init__(self, *outstations: Outstation, first: int = 10) -> None:
         self.stations = outstations or (Outstation(),)
         self.channel = Channel()
-        for number, one in enumerate(self.stations):
-            self.channel.join(one.session, local=first + number, remote=1, now_ns=0)
+        for number, station in enumerate(self.stations):
+            self.channel.join(station.session, local=first + number, remote=1, now_ns=0)
         self.network = Network(self._on_data)
         self.delay_s = 0.001
-        self.is_deaf = False  # nothing that comes in is heard, and nothing said
-        self.loss = 0.0  # how likely a piece is lost on its way, either way
+        self.is_deaf = False  # if True, nothing is received or sent
+        self.loss = 0.0  # probability that a chunk is lost, in each direction
         self.dice = random.Random(1)
         self._wire: Wire | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -106,11 +110,11 @@ class Far:
         return self.stations[0]
 
     def flush(self) -> None:
-        """What the stations have to say goes out."""
+        """Send the stations' pending frames."""
         frames, loop = self.channel.to_send(now_ns()), asyncio.get_running_loop()
         is_lost = self.is_deaf or self.dice.random() < self.loss
         if frames and not is_lost and self._wire is not None and self._wire.is_open:
-            self._arrives_s = max(self._arrives_s, loop.time() + self.delay_s)  # nothing overtakes anything
+            self._arrives_s = max(self._arrives_s, loop.time() + self.delay_s)  # preserve the order
             self._on_way.append(b"".join(frames))
             loop.call_at(self._arrives_s, self._arrive, self._wire)
         if self._timer is not None:
@@ -121,11 +125,14 @@ class Far:
             self._timer = loop.call_later(wait_s, self._tick)
 
     def _arrive(self, wire: Wire) -> None:
-        """Timers of one moment fire in any order, a connection keeps its own."""
+        """Deliver the oldest chunk.
+
+        Simultaneous timers fire in any order, but a connection preserves order.
+        """
         wire.feed(self._on_way.popleft())
 
     def cut(self) -> None:
-        """The connection breaks."""
+        """Reset the connection."""
         self.network.wire.reset()
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
@@ -142,13 +149,13 @@ class Far:
         self._tell(self.channel.on_deadline(now_ns()))
         self.flush()
 
-    def _tell(self, told: list[StationEvent]) -> None:
-        for session, event in told:
-            next(one for one in self.stations if one.session is session).take(event)
+    def _tell(self, events: list[StationEvent]) -> None:
+        for session, event in events:
+            next(station for station in self.stations if station.session is session).take(event)
 
 
 class Rig:
-    """A driver and what stands around it."""
+    """A running driver with its remote end, sink and clock."""
 
     def __init__(self, driver: Dnp3Driver, far: Far, shown: Shown, clock: PlantClock) -> None:
         self.driver, self.far, self.shown, self.clock = driver, far, shown, clock
@@ -162,12 +169,12 @@ class Rig:
         self, tag: str, value: Value, *, within_s: float = 60, selection: str = ""
     ) -> CommandResult:
         """Execute one command for the outstation `rtu`."""
-        given = command(tag, value, within_s=within_s, selection=selection)
-        return await self.driver.execute(given, lambda: None)
+        request = command(tag, value, within_s=within_s, selection=selection)
+        return await self.driver.execute(request, lambda: None)
 
 
 def parts_of(text: str) -> LinkParts:
-    """The parts of the link `line` of a configuration; `text` is everything below the first two lines."""
+    """Compile the link `line` of a configuration. `text` is the YAML after the standard header."""
     head = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n"
     with TemporaryDirectory() as folder:
         path = Path(folder, "gateway.yaml")
@@ -184,7 +191,7 @@ def driven(
     far: Callable[[], Far] = Far,
     shown: Shown | None = None,
 ) -> Rig:
-    """Run a driver in virtual time while `script` does."""
+    """Run a driver in virtual time until `script` finishes."""
     parts = parts_of(text)
     assert parts.problems == ()
 

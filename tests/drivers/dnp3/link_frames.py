@@ -1,4 +1,4 @@
-"""Link frames for stations that tests and benchmarks play by hand."""
+"""Hand-built link frames for stations that tests and benchmarks simulate."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ from drivers.dnp3.wire.terms import Primary
 
 
 def data_frame(*, from_master: bool, destination: int, source: int, segment: bytes) -> bytes:
-    """Unconfirmed user data: what nearly every frame is."""
+    """Encode an unconfirmed user data frame, by far the most common kind."""
     control = PRM | Primary.UNCONFIRMED_DATA | (DIR if from_master else 0)
     return encode(Frame(control, destination, source, segment))

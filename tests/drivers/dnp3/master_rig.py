@@ -38,10 +38,10 @@ devices:
 
 
 def say(rig: Rig, fragment: Fragment, *, spoil: bool = False) -> None:
-    """The outstation says something that no session of ours would."""
+    """Inject a fragment from the outstation, bypassing its session. `spoil` corrupts one octet."""
     frames = [
-        data_frame(from_master=False, destination=1, source=10, segment=one)
-        for one in segments(fragments.encode(fragment), 0)
+        data_frame(from_master=False, destination=1, source=10, segment=segment)
+        for segment in segments(fragments.encode(fragment), 0)
     ]
     octets = bytearray(b"".join(frames))
     if spoil:
@@ -50,20 +50,20 @@ def say(rig: Rig, fragment: Fragment, *, spoil: bool = False) -> None:
 
 
 class Trusted(SystemClock):
-    """Synchronised, whatever this machine says of itself."""
+    """Clock that always reports being synchronised, regardless of the host."""
 
     def is_synchronised(self) -> bool:
         return True
 
 
 class Seen(Shown, News):
-    """A sink that tells of what it is given."""
+    """Sink that notifies waiters of each batch."""
 
     def __init__(self) -> None:
         Shown.__init__(self)
         News.__init__(self)
 
-    def put(self, batch):  # type: ignore[no-untyped-def]  # as the one it extends
+    def put(self, batch):  # type: ignore[no-untyped-def]  # like the base class
         paper = Shown.put(self, batch)
         self.tell()
         return paper
@@ -90,6 +90,6 @@ devices:
 
 def taken(*objects: Objects, cause: Cause = Cause.INTEGRITY) -> list[Batch]:
     intake = make_intake(PARTS.remotes[0])
-    for one in objects:
-        intake.take(one, cause=cause, has_time=True, received_ns=1, monotonic_ns=1)
+    for header in objects:
+        intake.take(header, cause=cause, has_time=True, received_ns=1, monotonic_ns=1)
     return intake.gathered.batches(received_ns=1, monotonic_ns=1)

@@ -1,4 +1,4 @@
-"""Octets of real captures, and objects of every variation for hypothesis."""
+"""Test data: octets from real captures, and Hypothesis strategies for objects of every variation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.transport import Reassembler
 
 CAPTURES = Path(__file__).parent / "captures.txt"
-OBJECTS_DRAWN_MAX = 12  # more only makes the drawing slow
+OBJECTS_DRAWN_MAX = 12  # more would only slow down generation
 
 
 class Segment(NamedTuple):
@@ -29,41 +29,41 @@ class Segment(NamedTuple):
 
 
 def segments(capture: str = "") -> Iterator[Segment]:
-    """Those of one capture, or of all, in order."""
+    """Yield the segments of one capture, or of all captures, in order."""
     for line in CAPTURES.read_text().splitlines():
         if not line.startswith("#"):
-            name, packet, way, payload = line.split()
+            name, packet, direction, payload = line.split()
             if capture in ("", name):
-                yield Segment(name, int(packet), way == ">", bytes.fromhex(payload))
+                yield Segment(name, int(packet), direction == ">", bytes.fromhex(payload))
 
 
 @cache
 def captured_frames() -> tuple[tuple[str, Frame], ...]:
-    """Every link frame, with where it is from."""
-    found = []
+    """Return every captured link frame with its origin."""
+    result = []
     for segment in segments():
         frames: list[Frame] = []
         Deframer().feed(segment.payload, frames)
-        found += [(f"{segment.capture} packet {segment.packet}", frame) for frame in frames]
-    return tuple(found)
+        result += [(f"{segment.capture} packet {segment.packet}", frame) for frame in frames]
+    return tuple(result)
 
 
 @cache
 def captured_fragments() -> tuple[tuple[str, bytes], ...]:
-    """Every fragment of the application layer, with where its last segment is from."""
+    """Return every captured application fragment with the origin of its last segment."""
     streams: dict[tuple[str, int, int], Reassembler] = {}
-    found = []
-    for where, frame in captured_frames():
+    result = []
+    for origin, frame in captured_frames():
         if frame.data:
-            stream = (where.split()[0], frame.source, frame.destination)
+            stream = (origin.split()[0], frame.source, frame.destination)
             octets = streams.setdefault(stream, Reassembler(1 << 16)).feed(frame.data)
             if octets is not None:
-                found.append((where, octets))
-    return tuple(found)
+                result.append((origin, octets))
+    return tuple(result)
 
 
 def field_codes(group: int, variation: int) -> list[str]:
-    """One format of `struct` for each field; `6` for the 48 bits of a time."""
+    """Return the `struct` format code of each field, with `6` for a 48-bit time."""
     layout = LAYOUTS[group, variation]
     codes = list(layout.format)
     if layout.time_at >= 0:
@@ -89,7 +89,7 @@ VARIATIONS = [
 
 @st.composite
 def objects(draw: st.DrawFn) -> Objects:
-    """Any header with data, in any way to say which points."""
+    """Generate an object header with data, using any applicable qualifier."""
     group, variation = draw(st.sampled_from(VARIATIONS))
     count = draw(st.integers(1, OBJECTS_DRAWN_MAX))
 

@@ -1,11 +1,12 @@
-"""opendnp3 as a process of its own: `outstation PORT` listens, `master PORT` connects.
+"""Run opendnp3 in a separate process: `outstation PORT` listens, `master PORT` connects.
 
-A third word is another way to get there: `called` for a master that listens at PORT, `calling` for an
-outstation that connects, `udp=ITS_PORT`, `tls=CA,CERTIFICATE,KEY`, `serial=PATH`. A master's fourth one is
-its address, and behind a slash the outstation's.
+An optional third argument selects another transport: `called` for a master that listens on PORT, `calling`
+for an outstation that connects, `udp=ITS_PORT`, `tls=CA,CERTIFICATE,KEY` or `serial=PATH`. For a master, a
+fourth argument gives its address, optionally followed by a slash and the outstation's. The defaults are 1 for
+the master and 10 for the outstation.
 
-A line on stdin is an order, each line on stdout is JSON. Every handler is kept in a name: the library does
-not keep them alive. Master is 1, outstation 10.
+Each line on stdin is a command, and each line on stdout is JSON. Every handler is bound to a variable,
+because the library does not keep handlers alive.
 """
 
 import json
@@ -17,15 +18,15 @@ from typing import Any
 import opendnp3 as dnp3
 
 POINTS = 5
-EVENTS_MAX = 40  # of each kind
+EVENTS_MAX = 40  # per event type
 MASTER, OUTSTATION = 1, 10
 FILES = {"a.txt": b"a file of more than one block"}
 _LOCK = threading.Lock()
 
 
-def tell(**what: Any) -> None:
+def tell(**fields: Any) -> None:
     with _LOCK:
-        sys.stdout.write(json.dumps(what) + "\n")
+        sys.stdout.write(json.dumps(fields) + "\n")
         sys.stdout.flush()
 
 
@@ -46,7 +47,7 @@ def command_words(command: Any) -> dict[str, Any]:
 
 
 class Commands(dnp3.ICommandHandler):
-    """Takes everything but point 4."""
+    """Command handler that accepts every point except 4."""
 
     def Begin(self) -> None: ...
     def End(self) -> None: ...
@@ -55,13 +56,13 @@ class Commands(dnp3.ICommandHandler):
         tell(select=index, **command_words(command))
         return dnp3.CommandStatus.OUT_OF_RANGE if index == 4 else dnp3.CommandStatus.SUCCESS
 
-    def Operate(self, command: Any, index: int, handler: Any, how: Any) -> Any:
-        tell(operate=index, how=how.name, **command_words(command))
+    def Operate(self, command: Any, index: int, handler: Any, operate_type: Any) -> Any:
+        tell(operate=index, how=operate_type.name, **command_words(command))
         return dnp3.CommandStatus.LOCAL if index == 4 else dnp3.CommandStatus.SUCCESS
 
 
 class Files(dnp3.IFileHandler):
-    """One file, in blocks of ten octets."""
+    """File handler that serves one file in blocks of ten octets."""
 
     def OpenFile(
         self, name: str, key: int, permissions: Any, mode: Any, block_size: int, request: int
@@ -105,7 +106,7 @@ class Files(dnp3.IFileHandler):
 
 
 class OutstationApplication(dnp3.IOutstationApplication):
-    """Needs the time until it is written."""
+    """Outstation application that indicates NEED_TIME until the time is written."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -159,31 +160,31 @@ MEASUREMENTS = {
 }
 
 
-def channel_of(manager: Any, port: int, way: str, *, is_called: bool) -> Any:
-    kind, _, more = way.partition("=")
-    there = dnp3.IPEndpoint("127.0.0.1", port)
-    begin = ("wire", dnp3.levels.NOTHING)
+def channel_of(manager: Any, port: int, transport: str, *, is_called: bool) -> Any:
+    kind, _, more = transport.partition("=")
+    endpoint = dnp3.IPEndpoint("127.0.0.1", port)
+    common = ("wire", dnp3.levels.NOTHING)
     retry = dnp3.ChannelRetry(seconds(0.1), seconds(0.5))
     newest = dnp3.ServerAcceptMode.CloseExisting
     if kind == "udp":
-        return manager.AddUDPChannel(*begin, retry, dnp3.IPEndpoint("127.0.0.1", int(more)), there, None)
+        return manager.AddUDPChannel(*common, retry, dnp3.IPEndpoint("127.0.0.1", int(more)), endpoint, None)
     if kind == "serial":
         settings = dnp3.SerialSettings()
         settings.deviceName, settings.baud = more, 115_200
-        return manager.AddSerial(*begin, retry, settings, None)
+        return manager.AddSerial(*common, retry, settings, None)
     if kind == "tls":
         files = dnp3.TLSConfig(*more.split(","))
         if is_called:
-            return manager.AddTLSServer(*begin, newest, there, files, None)
-        return manager.AddTLSClient(*begin, retry, [there], "0.0.0.0", files, None)
+            return manager.AddTLSServer(*common, newest, endpoint, files, None)
+        return manager.AddTLSClient(*common, retry, [endpoint], "0.0.0.0", files, None)
     if is_called:
-        return manager.AddTCPServer(*begin, newest, there, None)
-    return manager.AddTCPClient(*begin, retry, [there], "0.0.0.0", None)
+        return manager.AddTCPServer(*common, newest, endpoint, None)
+    return manager.AddTCPClient(*common, retry, [endpoint], "0.0.0.0", None)
 
 
-def run_outstation(port: int, way: str = "tcp") -> None:
+def run_outstation(port: int, transport: str = "tcp") -> None:
     manager = dnp3.DNP3Manager(1)
-    channel = channel_of(manager, port, way, is_called=way != "calling")
+    channel = channel_of(manager, port, transport, is_called=transport != "calling")
     config = dnp3.OutstationStackConfig(dnp3.DatabaseConfig(POINTS))
     config.outstation.eventBufferConfig = dnp3.EventBufferConfig.AllTypes(EVENTS_MAX)
     config.outstation.params.allowUnsolicited = True
@@ -197,14 +198,14 @@ def run_outstation(port: int, way: str = "tcp") -> None:
     tell(ready=True)
     for line in sys.stdin:
         order, *rest = line.split()
-        if order == "set":  # kind index value flags time_ms, any number of times
+        if order == "set":  # kind index value flags time_ms, repeated
             builder = dnp3.UpdateBuilder()
             for at in range(0, len(rest), 5):
-                kind, index, value, flags, when = rest[at : at + 5]
+                kind, index, value, flags, timestamp = rest[at : at + 5]
                 measurement = MEASUREMENTS[kind](float(value))
                 state = measurement.flags.value & 0xC0 if kind[0] in "bd" else 0
                 measurement.flags = dnp3.Flags(int(flags) | state)
-                measurement.time = dnp3.DNPTime(int(when))
+                measurement.time = dnp3.DNPTime(int(timestamp))
                 builder.Update(measurement, int(index), dnp3.EventMode.Force)
             outstation.Apply(builder.Build())
         elif order == "freeze":
@@ -217,35 +218,37 @@ def run_outstation(port: int, way: str = "tcp") -> None:
 
 
 class Values(dnp3.ISOEHandler):
-    """Says every value."""
+    """Handler that prints every received value."""
 
     def BeginFragment(self, info: Any) -> None: ...
     def EndFragment(self, info: Any) -> None: ...
 
     def OnDeviceAttribute(self, info: Any, number: int, variation: int, value: Any) -> None:
         names = {1: "stringValue", 2: "unsignedValue", 3: "signedValue", 4: "floatValue", 5: "rawValue"}
-        found = getattr(value, names[value.type.value])
-        tell(attribute=variation, is_=found if isinstance(found, int | float | str) else list(found))
+        content = getattr(value, names[value.type.value])
+        tell(attribute=variation, is_=content if isinstance(content, int | float | str) else list(content))
 
     def Process(self, info: Any, values: Any) -> None:
-        for one in values:
-            value = one.value
-            found = value.ToBytes() if isinstance(value, dnp3.OctetString) else getattr(value, "value", None)
-            if isinstance(found, bytes | bytearray):
-                found = bytes(found).decode()
-            elif hasattr(found, "value"):
-                found = found.value
-            when = getattr(value, "time", None)
+        for item in values:
+            value = item.value
+            content = (
+                value.ToBytes() if isinstance(value, dnp3.OctetString) else getattr(value, "value", None)
+            )
+            if isinstance(content, bytes | bytearray):
+                content = bytes(content).decode()
+            elif hasattr(content, "value"):
+                content = content.value
+            timestamp = getattr(value, "time", None)
             tell(
-                value=type(value).__name__, gv=str(info.gv), index=one.index, is_event=info.isEventVariation,
-                is_=found, flags=value.flags.value if hasattr(value, "flags") else None,
-                time_ms=getattr(when, "value", None),
+                value=type(value).__name__, gv=str(info.gv), index=item.index, is_event=info.isEventVariation,
+                is_=content, flags=value.flags.value if hasattr(value, "flags") else None,
+                time_ms=getattr(timestamp, "value", None),
                 status=value.status.name if hasattr(value, "status") else None,
             )  # fmt: skip
 
 
 class MasterApplication(dnp3.IMasterApplication):
-    """Says how tasks went and what the outstation indicates."""
+    """Master application that prints task results and the outstation's internal indications."""
 
     def OnReceiveIIN(self, iin: Any) -> None:
         tell(iin=[iin.LSB, iin.MSB])
@@ -273,39 +276,42 @@ def control(kind: str, value: str) -> Any:
     return getattr(dnp3, kind)(int(value) if "Int" in kind else float(value))
 
 
-def run_master(port: int, way: str = "tcp", address: str = str(MASTER)) -> None:
+def run_master(port: int, transport: str = "tcp", address: str = str(MASTER)) -> None:
     manager = dnp3.DNP3Manager(1)
-    channel = channel_of(manager, port, way, is_called=way == "called")
+    channel = channel_of(manager, port, transport, is_called=transport == "called")
     config = dnp3.MasterStackConfig()
-    config.master.responseTimeout = seconds(20)  # for a busy machine; no test waits for it
+    config.master.responseTimeout = seconds(20)  # generous for a busy machine; no test waits for it
     config.master.timeSyncMode = dnp3.TimeSyncMode.LAN
-    own, _, other = address.partition("/")
-    config.link.LocalAddr, config.link.RemoteAddr = int(own), int(other or OUTSTATION)
+    local, _, other = address.partition("/")
+    config.link.LocalAddr, config.link.RemoteAddr = int(local), int(other or OUTSTATION)
     values, application = Values(), MasterApplication()
     master = channel.AddMaster("master", values, application, config)
-    kept = []
+    callbacks = []
 
     def done(order: str) -> Any:
         def call(result: Any) -> None:
-            points = [[one.index, one.state.name, one.status.name] for one in result.to_list()]
+            points = [[point.index, point.state.name, point.status.name] for point in result.to_list()]
             tell(done=order, summary=result.summary.name, points=points)
 
-        kept.append(call)
+        callbacks.append(call)
         return call
 
-    def did(order: str) -> Any:
-        """For everything with files."""
+    def file_callback(order: str) -> Any:
+        """Return a callback that prints the result of a file operation."""
 
         def call(result: Any) -> None:
-            found = {name: getattr(result, name) for name in dir(result) if not name.startswith("_")}
-            words = {name: value for name, value in found.items() if isinstance(value, int | str)}
-            if isinstance(found.get("data"), bytes | list):
-                words["data"] = bytes(found["data"]).decode()
-            entries = [*found.get("entries", ()), *([found["info"]] if "info" in found else ())]
-            words["entries"] = [[one.fileName, one.type.name, one.size] for one in entries]
-            tell(done=order, summary=result.summary.name, status=result.statusCode.name, **words)
+            attributes = {name: getattr(result, name) for name in dir(result) if not name.startswith("_")}
+            fields = {name: value for name, value in attributes.items() if isinstance(value, int | str)}
+            if isinstance(attributes.get("data"), bytes | list):
+                fields["data"] = bytes(attributes["data"]).decode()
+            entries = [
+                *attributes.get("entries", ()),
+                *([attributes["info"]] if "info" in attributes else ()),
+            ]
+            fields["entries"] = [[entry.fileName, entry.type.name, entry.size] for entry in entries]
+            tell(done=order, summary=result.summary.name, status=result.statusCode.name, **fields)
 
-        kept.append(call)
+        callbacks.append(call)
         return call
 
     def restarted(result: Any) -> None:
@@ -313,11 +319,11 @@ def run_master(port: int, way: str = "tcp", address: str = str(MASTER)) -> None:
 
     def write_deadband(point: str, value: str) -> None:
         deadband = dnp3.IndexedAnalogInputDeadband(dnp3.AnalogInputDeadband(float(value)), int(point))
-        master.WriteDeadBands([deadband], did("deadband"))
+        master.WriteDeadBands([deadband], file_callback("deadband"))
 
     def write_interval(point: str, time_ms: str, minutes: str) -> None:
-        when = dnp3.TimeAndInterval(dnp3.DNPTime(int(time_ms)), int(minutes), dnp3.IntervalUnits.Minutes)
-        master.Write(when, int(point))
+        interval = dnp3.TimeAndInterval(dnp3.DNPTime(int(time_ms)), int(minutes), dnp3.IntervalUnits.Minutes)
+        master.Write(interval, int(point))
 
     def assign(group: str, number: str) -> None:
         headers = [dnp3.Header.AllObjects(60, int(number) + 1), dnp3.Header.AllObjects(int(group), 0)]
@@ -334,7 +340,7 @@ def run_master(port: int, way: str = "tcp", address: str = str(MASTER)) -> None:
         "deadband": write_deadband,
         "interval": write_interval,
         "WriteFile": lambda name, text: master.WriteFile(
-            name, text.encode(), dnp3.FilePermissions(), did("WriteFile")
+            name, text.encode(), dnp3.FilePermissions(), file_callback("WriteFile")
         ),
     }
     master.Enable()
@@ -347,7 +353,7 @@ def run_master(port: int, way: str = "tcp", address: str = str(MASTER)) -> None:
         elif order in orders:
             orders[order](*rest)
         else:  # ReadFile, ReadDirectory, GetFileInfo, DeleteFile, AuthenticateFile
-            getattr(master, order)(*rest, did(order))
+            getattr(master, order)(*rest, file_callback(order))
     manager.Shutdown()
 
 

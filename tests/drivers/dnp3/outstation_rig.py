@@ -65,9 +65,9 @@ def compiled(folder: Path, *points: str, more: str = "", entries: str = "") -> C
 
 
 def freeze_at(utc_ms: int, interval_ms: int, *points: Objects) -> Request:
-    """Freeze at a time, and again after each interval where it is not 0."""
-    when = codec.single(50, 2, utc_ms, interval_ms)
-    return Request(function=Function.FREEZE_AT_TIME, objects=(when, *(points or (codec.everything(20),))))
+    """Build a request to freeze at `utc_ms` and then every `interval_ms`, unless that is 0."""
+    schedule = codec.single(50, 2, utc_ms, interval_ms)
+    return Request(function=Function.FREEZE_AT_TIME, objects=(schedule, *(points or (codec.everything(20),))))
 
 
 def served(
@@ -76,7 +76,7 @@ def served(
     outstation: str = "",
     **more: Any,
 ) -> None:
-    """Run `work` with a gateway whose points were all read, and a master that has started up."""
+    """Run `work` once the gateway has read all its points and a master has completed its startup."""
     site = OutstationSite(tmp_path, outstation=outstation and f", {outstation}", **more)
 
     async def main() -> None:
@@ -90,19 +90,21 @@ def served(
 
 
 def is_whole(counts: list[int]) -> bool:
-    """Every count once, in order."""
+    """Return whether the counts are consecutive, without gaps or duplicates."""
     return counts == list(range(counts[0], counts[0] + len(counts)))
 
 
 def once(counts: list[int]) -> list[int]:
-    """Without what came again: a report that was on its way when the master asked for none."""
-    found = list(dict.fromkeys(counts))
-    assert len(counts) - len(found) < 200
-    return found
+    """Remove duplicates, which come from a report in flight when the master disabled
+    unsolicited responses.
+    """
+    unique = list(dict.fromkeys(counts))
+    assert len(counts) - len(unique) < 200
+    return unique
 
 
 def frame(request: Fragment, sequence: int = 0, *, to: int = 10) -> bytes:
-    """A request as a master without manners sends it."""
+    """Encode a request as raw link frames, bypassing the master session."""
     control = DIR | PRM | Primary.UNCONFIRMED_DATA
     return b"".join(
         encode(Frame(control, to, 1, part)) for part in segments(fragments.encode(request), sequence)
@@ -113,19 +115,20 @@ AUTHORITY = Authority(bytes(range(32)), b"Bay 7")
 ALICE = Credential((KEY,), b"Alice")
 
 
-def controls(both: Pair) -> bool:
-    """Whether the master can still prove who it is."""
-    found = both.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
-    return any(isinstance(one, Answered) for one in found)
+def controls(pair: Pair) -> bool:
+    """Return whether the master can still authenticate a control."""
+    events = pair.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
+    return any(isinstance(event, Answered) for event in events)
 
 
 def dissect(folder: Path, octets: list[bytes]) -> list[str]:
-    """All that Wireshark says of each fragment, sent by an outstation."""
+    """Return Wireshark's full dissection of each fragment, framed as if sent by an outstation."""
     frames = [
         b"".join(
-            data_frame(from_master=False, destination=1, source=10, segment=one) for one in segments(each, 0)
+            data_frame(from_master=False, destination=1, source=10, segment=segment)
+            for segment in segments(fragment, 0)
         )
-        for each in octets
+        for fragment in octets
     ]
     capture = folder / "frames.pcap"
     subprocess.run(

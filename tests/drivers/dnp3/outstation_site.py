@@ -1,7 +1,7 @@
-"""The whole gateway as an outstation in virtual time, and masters that connect to it.
+"""A complete gateway running as an outstation in virtual time, and masters that connect to it.
 
-Southwards is a Modbus plant that counts its reads; nothing is between the gateway's own runtime, journal and
-gatekeeper and the master but a link in memory, which delays, holds and cuts.
+The southbound side is a Modbus plant that counts its reads. The runtime, journal and gatekeeper are real.
+Masters connect over an in-memory link that can delay, stall and drop the connection.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _EVENTS: Final = frozenset(EVENTS_OF.values())
 
 
 class OutstationSite(ControlledSite):
-    """With an outstation link `scada`."""
+    """A site with the outstation link `scada`."""
 
     def __init__(
         self, folder: Path, *, outstation: str = "", exposed: str = EXPOSED, scan: str = "1s", **more: Any
@@ -53,14 +53,14 @@ class OutstationSite(ControlledSite):
 
     @property
     def outstation(self) -> Dnp3Server:
-        """As it runs."""
-        found = server_of(self.gateway, "scada")
-        assert isinstance(found, Dnp3Server)
-        return found
+        """The running outstation server."""
+        server = server_of(self.gateway, "scada")
+        assert isinstance(server, Dnp3Server)
+        return server
 
 
 class Value(msgspec.Struct):
-    """One value as a master hears it."""
+    """One value as received by a master."""
 
     group: int
     index: int
@@ -73,7 +73,7 @@ class Value(msgspec.Struct):
 
 
 class Centre:
-    """A master. Everything it is told is in `told`, in order."""
+    """A simulated master. `told` lists all received values in order."""
 
     def __init__(
         self,
@@ -93,20 +93,21 @@ class Centre:
         self.channel.join(self.session, local=local, remote=remote, now_ns=0)
         self.told: list[Value] = []
         self.events: list[Event] = []
-        self.octets = b""  # all that came
+        self.octets = b""  # all received octets
         self.delay_s: Callable[[], float] = lambda: 0.001
         self.wire: Wire | None = None
-        self.is_held = False  # nothing comes through any more
+        self.is_held = False  # if True, no data passes in either direction
         self._port = 40_000
         self._arrives_s = 0.0
 
     def connect(self) -> bool:
-        """Open a connection; False where the gateway refuses it."""
+        """Open a connection. Return False if the gateway refuses it."""
         self._port += 1
         listener = self.site.outstation.listener
         assert listener is not None
         connection = listener._admit((self.host, self._port))
-        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]  # asked for its TLS only
+        # asked for its TLS only
+        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]
         if pump is None:
             return False
         self.is_held = False
@@ -117,7 +118,7 @@ class Centre:
         return True
 
     async def start(self) -> None:
-        """Connect and start up as masters do."""
+        """Connect and run the usual master startup sequence."""
         assert self.connect()
         await self.ask(requests.disable_unsolicited())
         await self.ask(requests.clear_restart())
@@ -125,13 +126,13 @@ class Centre:
         await self.ask(requests.enable_unsolicited())
 
     async def start_without_confirming(self) -> None:
-        """Have events reported, and let them lie."""
+        """Connect and enable unsolicited responses, for tests that leave events unconfirmed."""
         assert self.connect()
         await self.rest(1)
         await self.ask(requests.enable_unsolicited())
 
     def cut(self) -> None:
-        """The link breaks."""
+        """Reset the connection."""
         wire, self.wire = self.wire, None
         self._take(self.channel.lost(now_ns()))
         if wire is not None and wire.is_open:
@@ -139,46 +140,50 @@ class Centre:
 
     @property
     def is_cut(self) -> bool:
-        """Whether the gateway ended the connection."""
+        """Whether the gateway closed the connection."""
         return self.wire is None or not self.wire.is_open
 
     async def ask(self, request: Request) -> Answered:
-        """Ask, and wait for the answer."""
+        """Send a request and wait for the response."""
         token = object()
         self.session.ask(request, token=token)
         self.flush()
 
-        def found() -> list[Answered | Failed]:
-            return [one for one in self.events if isinstance(one, Answered | Failed) and one.token is token]
+        def outcomes() -> list[Answered | Failed]:
+            return [
+                event
+                for event in self.events
+                if isinstance(event, Answered | Failed) and event.token is token
+            ]
 
-        await self.until(found)
-        (answer,) = found()
-        assert isinstance(answer, Answered), answer
-        return answer
+        await self.until(outcomes)
+        (response,) = outcomes()
+        assert isinstance(response, Answered), response
+        return response
 
     async def operate(self, *controls: Objects, select: bool = False) -> list[Status] | None:
-        """What became of each point."""
+        """Operate controls and return the status of each point."""
         if not select:
             return statuses(controls, (await self.ask(requests.direct_operate(*controls))).objects)
         token = object()
         self.session.ask(requests.select(*controls), token=token)
         self.flush()
         await self.until(lambda: any(isinstance(e, Answered) and e.token is token for e in self.events))
-        answer = next(e for e in self.events if isinstance(e, Answered) and e.token is token)
-        said = statuses(controls, answer.objects)
-        if said is None or any(said):
-            return said
+        response = next(e for e in self.events if isinstance(e, Answered) and e.token is token)
+        select_statuses = statuses(controls, response.objects)
+        if select_statuses is None or any(select_statuses):
+            return select_statuses
         return statuses(controls, (await self.ask(requests.operate(*controls, selection=token))).objects)
 
     async def until(self, is_so: Callable[[], object], *, within_s: float = 60.0) -> None:
-        """Wait, and keep the session's timers."""
+        """Wait until `is_so` returns true, servicing the session's timers meanwhile."""
         give_up_ns = now_ns() + int(within_s * 1e9)
         while not is_so():
             assert now_ns() < give_up_ns, f"not within {within_s:g} s"
             await self.rest(0.02)
 
     async def rest(self, for_s: float) -> None:
-        """Let time pass."""
+        """Advance time by `for_s` seconds, servicing the session's timers."""
         until_ns = now_ns() + int(for_s * 1e9)
         while (left_ns := until_ns - now_ns()) > 0:
             deadline_ns = self.channel.deadline_ns()
@@ -189,27 +194,27 @@ class Centre:
             self.flush()
 
     def say(self, data: bytes) -> None:
-        """Any octets."""
+        """Send raw octets to the gateway."""
         if self.wire is not None and not self.is_held:
             self.wire.feed(data)
 
     def flush(self) -> None:
-        """What the session has to send goes out at once."""
+        """Send the session's pending frames immediately."""
         if self.wire is not None and self.wire.is_open:
             data = b"".join(self.channel.to_send(now_ns()))
             if data:
                 self.say(data)
 
     def events_of(self, group: int, index: int) -> list[Any]:
-        """Values of one point as they came; flags where they hold the state."""
-        found = [one for one in self.told if (one.group, one.index) == (group, index)]
-        return [one.fields[1] if len(one.fields) > 1 and one.fields[1] != one.time_ms else one.fields[0]
-                for one in found]  # fmt: skip
+        """Return the values received for one point in order, or the flags where these hold the state."""
+        values = [value for value in self.told if (value.group, value.index) == (group, index)]
+        return [value.fields[1] if len(value.fields) > 1 and value.fields[1] != value.time_ms else value.fields[0]
+                for value in values]  # fmt: skip
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
-        """In order, late."""
+        """Schedule delivery of `data` after the delay, preserving order."""
         now_s = now_ns() / 1e9
-        self._arrives_s = max(self._arrives_s + 1e-5, now_s + self.delay_s())  # never two at one time
+        self._arrives_s = max(self._arrives_s + 1e-5, now_s + self.delay_s())  # never two at the same time
         asyncio.get_running_loop().call_later(self._arrives_s - now_s, self._arrive, wire, data)
 
     def _arrive(self, wire: Wire, data: bytes) -> None:
@@ -219,14 +224,16 @@ class Centre:
         self._take(self.channel.receive(data, now_ns()))
         self.flush()
 
-    def _take(self, told: list[Any]) -> None:
-        for _session, event in told:
+    def _take(self, events: list[Any]) -> None:
+        for _session, event in events:
             self.events.append(event)
             if isinstance(event, Received):
-                for one in event.objects:
-                    times = one.times_ms() or (None,) * len(one.indexes)
-                    rows = zip(one.indexes, zip(*one.columns, strict=True), times, strict=True)
-                    self.told += [Value(one.group, index, fields, when) for index, fields, when in rows]
+                for header in event.objects:
+                    times = header.times_ms() or (None,) * len(header.indexes)
+                    rows = zip(header.indexes, zip(*header.columns, strict=True), times, strict=True)
+                    self.told += [
+                        Value(header.group, index, fields, time_ms) for index, fields, time_ms in rows
+                    ]
 
 
 class _NoTls:

@@ -1,4 +1,4 @@
-"""Our secure master and our secure outstation, a memory apart, and what was said between them."""
+"""The gateway's secure master and secure outstation, connected in memory, with a log of their traffic."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ LATCH = crob(2, Operation.LATCH_ON)
 
 
 class Pair:
-    """Our master and our outstation, a memory apart."""
+    """A master session and an outstation session, connected in memory."""
 
     def __init__(self, master: MasterSession, outstation: OutstationSession) -> None:
         self.master, self.outstation = master, outstation
         self.now_ns = S
         self.told: list[Event] = []
-        self.done: list[int] = []  # functions that the outstation's owner was asked for
+        self.done: list[int] = []  # functions passed to the outstation's application
         self.wire: list[tuple[str, bytes]] = []
         self.kept: list[KeysChanged] = []
         self.is_disk_good: Callable[[bool], bool] = lambda _at_master: True
         self.is_disk_awaited = False
-        self.is_lost: Callable[[str, bytes], bool] = lambda _way, _octets: False
+        self.is_lost: Callable[[str, bytes], bool] = lambda _direction, _octets: False
         self.connect()
 
     def connect(self) -> None:
@@ -44,9 +44,9 @@ class Pair:
         self.outstation.connected(self.now_ns)
         self.talk()
 
-    def ask(self, *asked: Request) -> list[Event]:
-        """What came of it. `token`: the function."""
-        for request in asked:
+    def ask(self, *requests: Request) -> list[Event]:
+        """Send requests, each with its function as the token, and return the resulting events."""
+        for request in requests:
             self.master.ask(request, token=request.function)
         return self.talk()
 
@@ -67,7 +67,7 @@ class Pair:
                 return self.told[before:]
 
     def carry(self, station: MasterSession | OutstationSession, octets: bytes) -> list[Event]:
-        """What `station` says to a fragment."""
+        """Pass a fragment to `station` and return the resulting events."""
         return station.receive(octets, self.now_ns)
 
     def take(self, events: list[Event]) -> None:
@@ -84,18 +84,18 @@ class Pair:
                     self.outstation.answer(event.number, self.now_ns, objects)
 
     def keep(self) -> None:
-        """The disk has the new key of whichever of them waits for it."""
+        """Report the result of persisting the new key to whichever station is waiting for it."""
         assert isinstance(self.master, SecureMasterSession)
         assert isinstance(self.outstation, SecureOutstationSession)
         self.take(self.master.keys_kept(self.kept[-1], self.now_ns, is_kept=self.is_disk_good(True)))
         self.outstation.keys_kept(self.kept[-1], self.now_ns, is_kept=self.is_disk_good(False))
 
     def wait(self, seconds: float) -> list[Event]:
-        """Time passes, and every timer is heard."""
+        """Advance time, firing every timer that falls due, and return the resulting events."""
         before, end_ns = len(self.told), self.now_ns + int(seconds * S)
         while True:
-            due = [one.deadline_ns() for one in (self.master, self.outstation)]
-            next_ns = min((one for one in due if one is not None), default=end_ns + 1)
+            due = [session.deadline_ns() for session in (self.master, self.outstation)]
+            next_ns = min((deadline for deadline in due if deadline is not None), default=end_ns + 1)
             if next_ns > end_ns:
                 self.now_ns = end_ns
                 return self.told[before:]
@@ -105,17 +105,17 @@ class Pair:
             self.talk()
 
 
-def outstation(**wanted: Any) -> SecureOutstationSession:
+def outstation(**options: Any) -> SecureOutstationSession:
     return SecureOutstationSession(
         Plant(g1=3), {7: USER}, CIPHER,
-        security_settings=SecuritySettings(**wanted), settings=OutstationSettings(unsolicited=False),
+        security_settings=SecuritySettings(**options), settings=OutstationSettings(unsolicited=False),
     )  # fmt: skip
 
 
-def pair(**wanted: Any) -> Pair:
-    return Pair(SecureMasterSession(7, USER, CIPHER), outstation(**wanted))
+def pair(**options: Any) -> Pair:
+    return Pair(SecureMasterSession(7, USER, CIPHER), outstation(**options))
 
 
 def only(events: list[Event], kind: type[Event]) -> Event:
-    (found,) = [one for one in events if isinstance(one, kind)]
-    return found
+    (match,) = [event for event in events if isinstance(event, kind)]
+    return match

@@ -1,4 +1,4 @@
-"""Static points of an outstation in tests, and events."""
+"""Static points and events for outstations in tests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.points import static_objects
 from drivers.dnp3.wire.terms import Flag, Indications
 
-FAVOURITE = {1: 2, 3: 2, 10: 2, 20: 1, 21: 5, 30: 5, 40: 3}  # variation that is sent unless asked otherwise
+FAVOURITE = {1: 2, 3: 2, 10: 2, 20: 1, 21: 5, 30: 5, 40: 3}  # default variation of each group
 ONLINE = int(Flag.ONLINE)
 
 
@@ -20,12 +20,12 @@ def point_event(
     group: int, variation: int, point: int, flags: int, value: Any = 0, time_ms: int = 0,
     token: object = None,
 ) -> Events:  # fmt: skip
-    """One event of one point."""
+    """Build a single event for one point."""
     return Events(group, variation, (point,), (flags,), (value,), (time_ms,), token)
 
 
 class Plant:
-    """`points[group]`: flags, values and times of points 0 and on."""
+    """Static point database. `points[group]` holds the flags, values and times of the points from index 0."""
 
     def __init__(self, **counts: int) -> None:
         self.points: dict[int, tuple[list[int], list[Any], list[int]]] = {}
@@ -37,19 +37,19 @@ class Plant:
     def read(self, group: int, variation: int, indexes: Sequence[int] | None) -> list[Objects] | Indications:
         self.reads += 1
         if group == 60:
-            return [self._part(one, FAVOURITE[one], range(len(self.points[one][0]))) for one in self.points]
+            return [self._part(key, FAVOURITE[key], range(len(self.points[key][0]))) for key in self.points]
         if group == 0:
-            wanted = self.attributes if variation == ALL else self.attributes.keys() & {variation}
-            return [attribute(one, self.attributes[one]) for one in wanted] or Indications.OBJECT_UNKNOWN
-        known = not variation or (group, variation) in LAYOUTS or (group, variation) in BITS
-        if group not in self.points or not known:
+            selected = self.attributes if variation == ALL else self.attributes.keys() & {variation}
+            return [attribute(key, self.attributes[key]) for key in selected] or Indications.OBJECT_UNKNOWN
+        is_supported = not variation or (group, variation) in LAYOUTS or (group, variation) in BITS
+        if group not in self.points or not is_supported:
             return Indications.OBJECT_UNKNOWN
-        there = range(len(self.points[group][0]))
-        asked = there if indexes is None else range(indexes[0], min(indexes[-1] + 1, there.stop))
-        if not asked:
+        available = range(len(self.points[group][0]))
+        requested = available if indexes is None else range(indexes[0], min(indexes[-1] + 1, available.stop))
+        if not requested:
             return Indications.PARAMETER_ERROR
-        return [self._part(group, variation or FAVOURITE[group], asked)]
+        return [self._part(group, variation or FAVOURITE[group], requested)]
 
-    def _part(self, group: int, variation: int, asked: range) -> Objects:
-        flags, values, times = (column[asked.start : asked.stop] for column in self.points[group])
-        return static_objects(group, variation, asked.start, flags, values, times)
+    def _part(self, group: int, variation: int, requested: range) -> Objects:
+        flags, values, times = (column[requested.start : requested.stop] for column in self.points[group])
+        return static_objects(group, variation, requested.start, flags, values, times)

@@ -1,4 +1,4 @@
-"""The smallest thing that moves a channel's octets over a socket, who asks, and opendnp3 at the end."""
+"""Interoperability helpers: a minimal socket pump for a channel, a simple client, and an opendnp3 peer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PATIENCE_S = 15.0
 
 
 class News:
-    """Things that happened, and someone who waits for them."""
+    """Change notification that tasks can wait on."""
 
     def __init__(self) -> None:
         self._changed = asyncio.Event()
@@ -31,7 +31,7 @@ class News:
         self._changed.set()
 
     async def until(self, is_so: Callable[[], Any]) -> None:
-        """Wait for news that make it so. Raises TimeoutError."""
+        """Wait until `is_so` returns true, checking after each notification. Raise TimeoutError otherwise."""
         async with asyncio.timeout(patience(PATIENCE_S)):
             while not is_so():
                 self._changed.clear()
@@ -39,7 +39,9 @@ class News:
 
 
 class Pump(News):
-    """One connection: octets in, events to `heard` and `answer`, octets out, timers."""
+    """Runs a channel over one connection: reads, writes, timers, and events passed to `heard`
+    and `answer`.
+    """
 
     def __init__(
         self,
@@ -55,7 +57,7 @@ class Pump(News):
         self._poked = asyncio.Event()
 
     async def run(self) -> None:
-        """Until the link ends."""
+        """Run until the connection closes."""
         self.channel.connected(time.monotonic_ns())
         self.tell()
         reading = asyncio.create_task(self._reader.read(65_536))
@@ -80,28 +82,28 @@ class Pump(News):
             reading.cancel()
 
     def flush(self) -> None:
-        """Something was given to a session."""
+        """Wake the pump because a session has data to send."""
         self._poked.set()
 
     async def close(self) -> None:
-        """End the link."""
+        """Close the connection."""
         self._writer.close()
         with contextlib.suppress(OSError):
             await self._writer.wait_closed()
 
     def of(self, kind: type[Any]) -> list[Any]:
-        """Events of one kind so far."""
+        """Return the events of one type received so far."""
         return [event for event in self.heard if isinstance(event, kind)]
 
-    def _take(self, told: list[StationEvent]) -> None:
-        for _, event in told:
+    def _take(self, events: list[StationEvent]) -> None:
+        for _, event in events:
             self.heard.append(event)
             self._answer(event)
         self.tell()
 
 
 class Peer(News):
-    """opendnp3 in a process of its own, with what it said."""
+    """An opendnp3 subprocess and its output."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         super().__init__()
@@ -114,21 +116,21 @@ class Peer(News):
             self.said.append(json.loads(line))
             self.tell()
 
-    def order(self, words: str) -> None:
+    def order(self, command: str) -> None:
         assert self._process.stdin is not None
-        self._process.stdin.write(f"{words}\n".encode())
+        self._process.stdin.write(f"{command}\n".encode())
 
     def told(self, *names: str) -> list[dict[str, Any]]:
-        """Lines that have all these names."""
-        return [one for one in self.said if all(name in one for name in names)]
+        """Return the output records that have all of these keys."""
+        return [record for record in self.said if all(name in record for name in names)]
 
 
 @contextlib.asynccontextmanager
-async def opendnp3(role: str, port: int, *way: str) -> AsyncIterator[Peer]:
-    """A running `outstation` or `master`, ended on the way out."""
+async def opendnp3(role: str, port: int, *transport: str) -> AsyncIterator[Peer]:
+    """Run an opendnp3 `outstation` or `master`, and kill it on exit."""
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
-        sys.executable, str(PEER), role, str(port), *way, stdin=pipe, stdout=pipe
+        sys.executable, str(PEER), role, str(port), *transport, stdin=pipe, stdout=pipe
     )
     peer = Peer(process)
     listening = asyncio.create_task(peer.listen())
@@ -144,7 +146,7 @@ async def opendnp3(role: str, port: int, *way: str) -> AsyncIterator[Peer]:
 
 @contextlib.asynccontextmanager
 async def running(pump: Pump) -> AsyncIterator[Pump]:
-    """The pump at work."""
+    """Run the pump in a task for the duration of the context."""
     task = asyncio.create_task(pump.run())
     try:
         yield pump
@@ -156,7 +158,7 @@ async def running(pump: Pump) -> AsyncIterator[Pump]:
 
 
 async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """The peer says that it is ready a moment before it listens."""
+    """Connect with retries, because the peer reports ready shortly before it listens."""
     async with asyncio.timeout(patience(10)):
         while True:
             with contextlib.suppress(ConnectionRefusedError):
@@ -165,13 +167,13 @@ async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter
 
 
 class OneShotClient:
-    """Our master at work: one request after the other."""
+    """Client that sends one request at a time through the gateway's master session."""
 
     def __init__(self, session: MasterSession, pump: Pump) -> None:
         self.session, self.pump = session, pump
 
     async def ask(self, request: Request, token: object = None) -> Answered:
-        """Raises TimeoutError where it is not answered."""
+        """Send a request and return the response. Raise TimeoutError if there is none."""
         token = token or object()
         self.session.ask(request, token=token)
         self.pump.flush()
@@ -179,14 +181,14 @@ class OneShotClient:
         return self.answers(token)[0]
 
     def answers(self, token: object) -> list[Answered]:
-        return [one for one in self.pump.of(Answered) if one.token is token]
+        return [response for response in self.pump.of(Answered) if response.token is token]
 
     def values(self, *, unsolicited: bool) -> dict[tuple[int, int], list[tuple[Any, ...]]]:
-        """All that came, by group and index."""
-        found: dict[tuple[int, int], list[tuple[Any, ...]]] = {}
+        """Return all received values, keyed by group and index."""
+        values: dict[tuple[int, int], list[tuple[Any, ...]]] = {}
         for received in self.pump.of(Received):
             if received.unsolicited == unsolicited:
-                for one in received.objects:
-                    for index, *fields in zip(one.indexes, *one.columns, strict=True):
-                        found.setdefault((one.group, index), []).append(tuple(fields))
-        return found
+                for header in received.objects:
+                    for index, *fields in zip(header.indexes, *header.columns, strict=True):
+                        values.setdefault((header.group, index), []).append(tuple(fields))
+        return values

@@ -1,4 +1,4 @@
-"""Requests that bring their own proof: aggressive mode of Secure Authentication."""
+"""Tests for the aggressive mode of Secure Authentication, in which a request carries its own MAC."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.terms import Broadcast, Function
 from tests.drivers.dnp3.pair import LATCH, USER, Pair, only, outstation
 
-# From the tests of otfabric's go-dnp3 (secauth/spec_test.go), which quotes IEEE 1815-2012 Table A-9; its
-# proof is from OpenSSL: a challenge with sequence 7, and a DIRECT OPERATE of user 1 with sequence 8.
+# From the tests of otfabric's go-dnp3 (secauth/spec_test.go), which quote IEEE 1815-2012 Table A-9. The MAC
+# was computed with OpenSSL for a challenge with sequence 7 and a DIRECT OPERATE by user 1 with sequence 8.
 VECTOR_KEY = b"pre-shared session key 32 octets"
 CHALLENGE = bytes.fromhex("c383000078015b010c00070000000000040101020304")
 PLAIN = bytes.fromhex("c4050c011701000301000000000000000000")
@@ -31,47 +31,47 @@ SEALED = bytes.fromhex(
 
 
 def aggressive_pair(*, accepts: bool = True) -> Pair:
-    """Their first control was challenged and is done."""
-    both = Pair(
+    """Return a pair whose first control has been challenged and executed."""
+    link = Pair(
         SecureMasterSession(7, USER, CIPHER, aggressive_mode=True),
         outstation(aggressive=accepts),
     )
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
-    return both
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    return link
 
 
-def station(both: Pair) -> SecureOutstationSession:
-    assert isinstance(both.outstation, SecureOutstationSession)
-    return both.outstation
+def station(link: Pair) -> SecureOutstationSession:
+    assert isinstance(link.outstation, SecureOutstationSession)
+    return link.outstation
 
 
-def said(both: Pair, way: str = ">") -> list[bytes]:
-    return [octets for one, octets in both.wire if one == way]
+def said(link: Pair, direction: str = ">") -> list[bytes]:
+    return [octets for sent_direction, octets in link.wire if sent_direction == direction]
 
 
-def control(both: Pair) -> bytes:
-    """One that brings its proof, on its way."""
-    both.master.ask(requests.direct_operate(LATCH), token="control")
-    (octets,) = both.master.to_send(both.now_ns)
+def control(link: Pair) -> bytes:
+    """Return an aggressive mode control request that has not been delivered yet."""
+    link.master.ask(requests.direct_operate(LATCH), token="control")
+    (octets,) = link.master.to_send(link.now_ns)
     assert is_aggressive(octets)
     return octets
 
 
-def give(both: Pair, *octets: bytes) -> list[Event]:
-    """To the outstation, and what came of it there."""
-    before = len(both.told)
-    for one in octets:
-        both.take(both.outstation.receive(one, both.now_ns))
-    return both.told[before:]
+def give(link: Pair, *octets: bytes) -> list[Event]:
+    """Deliver fragments to the outstation and return its events."""
+    before = len(link.told)
+    for fragment in octets:
+        link.take(link.outstation.receive(fragment, link.now_ns))
+    return link.told[before:]
 
 
-def test_a_request_with_its_proof_octet_for_octet() -> None:
+def test_aggressive_request_matches_test_vector() -> None:
     speaker = Prover(1, VECTOR_KEY, Mac.SHA256_16, CHALLENGE)
     assert close_fragment(PLAIN, 8, speaker) == SEALED
-    found = open_fragment(SEALED, Mac.SHA256_16)
-    assert found is not None
-    assert (found.sequence, found.user, found.plain) == (8, 1, PLAIN)
-    assert security.is_proven(Mac.SHA256_16, VECTOR_KEY, found.proof, CHALLENGE, found.covered)
+    parsed = open_fragment(SEALED, Mac.SHA256_16)
+    assert parsed is not None
+    assert (parsed.sequence, parsed.user, parsed.plain) == (8, 1, PLAIN)
+    assert security.is_proven(Mac.SHA256_16, VECTOR_KEY, parsed.proof, CHALLENGE, parsed.covered)
     assert open_fragment(SEALED, Mac.SHA1_8) is None
     response = fragments.encode(Fragment(Function.RESPONSE, 3, b"\x01\x02\x00\x00\x00\x81"))
     opened = open_fragment(close_fragment(response, 1, speaker), Mac.SHA256_16)
@@ -79,160 +79,170 @@ def test_a_request_with_its_proof_octet_for_octet() -> None:
     assert opened.plain == response
 
 
-def test_after_the_first_challenge_requests_bring_their_proof() -> None:
-    both = aggressive_pair()
-    before = len(both.wire)
-    events = both.ask(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
-    assert [one.token for one in events if isinstance(one, Answered)] == [Function.SELECT, Function.OPERATE]
-    both.ask(requests.direct_operate_no_ack(LATCH))
-    only(both.wait(0), Sent)  # and nothing waits for a challenge
-    only(both.ask(requests.events()), Answered)  # needs no proof
-    assert [is_aggressive(octets) for _, octets in both.wire[before:]] == [1, 0, 1, 0, 1, 0, 0]
-    assert both.done == [
+def test_requests_use_aggressive_mode_after_first_challenge() -> None:
+    link = aggressive_pair()
+    before = len(link.wire)
+    events = link.ask(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
+    assert [event.token for event in events if isinstance(event, Answered)] == [
+        Function.SELECT,
+        Function.OPERATE,
+    ]
+    link.ask(requests.direct_operate_no_ack(LATCH))
+    only(link.wait(0), Sent)  # no challenge is awaited
+    only(link.ask(requests.events()), Answered)  # not a critical request
+    assert [is_aggressive(octets) for _, octets in link.wire[before:]] == [1, 0, 1, 0, 1, 0, 0]
+    assert link.done == [
         Function.DIRECT_OPERATE, Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE_NO_ACK
     ]  # fmt: skip
-    assert station(both).statistics[Statistic.AUTHENTICATED] == 4
-    words = describe_fragment(both.wire[before][1]).split(" | ")
-    assert words[0] == "SELECT 3: g120v3 authentication: 2 7"
-    assert words[2] == "g120v9 authentication: proof of 16 octets"
+    assert station(link).statistics[Statistic.AUTHENTICATED] == 4
+    parts = describe_fragment(link.wire[before][1]).split(" | ")
+    assert parts[0] == "SELECT 3: g120v3 authentication: 2 7"
+    assert parts[2] == "g120v9 authentication: proof of 16 octets"
 
 
-def test_new_keys_and_new_links_begin_with_a_challenge() -> None:
-    both = aggressive_pair()
-    both.wait(KEYS_S + 1)
+def test_new_keys_and_new_connections_start_with_a_challenge() -> None:
+    link = aggressive_pair()
+    link.wait(KEYS_S + 1)
     for _ in range(2):
-        only(both.ask(requests.direct_operate(LATCH)), Answered)
-    both.master.lost(both.now_ns)
-    both.outstation.lost(both.now_ns)
-    both.connect()
+        only(link.ask(requests.direct_operate(LATCH)), Answered)
+    link.master.lost(link.now_ns)
+    link.outstation.lost(link.now_ns)
+    link.connect()
     for _ in range(2):
-        only(both.ask(requests.direct_operate(LATCH)), Answered)
-    controls = [octets for octets in said(both) if octets[1] == Function.DIRECT_OPERATE]
+        only(link.ask(requests.direct_operate(LATCH)), Answered)
+    controls = [octets for octets in said(link) if octets[1] == Function.DIRECT_OPERATE]
     assert [is_aggressive(octets) for octets in controls] == [False, False, True, False, True]
 
 
-def test_an_outstation_that_does_not_take_it_is_asked_plainly_from_then_on() -> None:
-    both = aggressive_pair(accepts=False)
+def test_master_falls_back_when_aggressive_mode_is_rejected() -> None:
+    link = aggressive_pair(accepts=False)
     for _ in range(3):
-        only(both.ask(requests.clear_restart()), Answered)
-    assert [is_aggressive(one) for one in said(both) if one[1] == Function.WRITE] == [1, 0, 0, 0]
-    refused = [security.only_object(fragments.decode(one)) for one in said(both, "<")]
-    assert Fault(2, 7, 0, Refusal.NO_AGGRESSIVE_MODE, 0) in refused
+        only(link.ask(requests.clear_restart()), Answered)
+    assert [is_aggressive(fragment) for fragment in said(link) if fragment[1] == Function.WRITE] == [
+        1,
+        0,
+        0,
+        0,
+    ]
+    replies = [security.only_object(fragments.decode(fragment)) for fragment in said(link, "<")]
+    assert Fault(2, 7, 0, Refusal.NO_AGGRESSIVE_MODE, 0) in replies
 
 
-def test_an_outstation_that_restarts_on_a_line_gets_new_keys_before_the_next_control() -> None:
-    both = aggressive_pair()
-    only(both.ask(requests.clear_restart()), Answered)
-    only(both.ask(requests.events()), Answered)
-    both.outstation = outstation(aggressive=True)
-    both.outstation.connected(both.now_ns)
-    only(both.ask(requests.events()), Answered)
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
+def test_outstation_restart_on_open_connection_renews_keys_before_control() -> None:
+    link = aggressive_pair()
+    only(link.ask(requests.clear_restart()), Answered)
+    only(link.ask(requests.events()), Answered)
+    link.outstation = outstation(aggressive=True)
+    link.outstation.connected(link.now_ns)
+    only(link.ask(requests.events()), Answered)
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
 
 
-def test_a_refusal_may_be_forged_and_then_nothing_is_done_twice() -> None:
-    both = aggressive_pair(accepts=False)
-    reason = "the outstation refused it: no aggressive mode"
-    assert only(both.ask(requests.direct_operate(LATCH)), Failed) == Failed(5, False, reason)
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
+def test_rejected_control_is_not_retried_because_rejection_may_be_forged() -> None:
+    link = aggressive_pair(accepts=False)
+    reason = "the outstation rejected it: no aggressive mode"
+    assert only(link.ask(requests.direct_operate(LATCH)), Failed) == Failed(5, False, reason)
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
 
 
-def test_a_forged_octet_anywhere_proves_nothing() -> None:
-    both = aggressive_pair()
-    both.done.clear()
-    octets = control(both)
+def test_any_modified_octet_fails_authentication() -> None:
+    link = aggressive_pair()
+    link.done.clear()
+    octets = control(link)
     for at in range(2, len(octets)):
         spoiled = octets[:at] + bytes((octets[at] ^ 1,)) + octets[at + 1 :]
-        give(both, spoiled)
-    assert not both.done
+        give(link, spoiled)
+    assert not link.done
 
 
-def test_what_comes_again_is_answered_and_not_done_again() -> None:
-    both = aggressive_pair()
-    both.done.clear()
-    octets = control(both)
-    give(both, octets)
-    (answer,) = both.outstation.to_send(both.now_ns)
-    assert give(both, octets) == []
-    assert both.outstation.to_send(both.now_ns) == [answer]
-    only(both.master.receive(answer, both.now_ns), Answered)
-    only(both.ask(requests.events()), Answered)
-    assert "found no good proof of user 7" in str(give(both, octets)), "recorded, and said again later"
-    assert both.done == [Function.DIRECT_OPERATE]
+def test_duplicate_request_is_answered_but_not_executed_again() -> None:
+    link = aggressive_pair()
+    link.done.clear()
+    octets = control(link)
+    give(link, octets)
+    (response,) = link.outstation.to_send(link.now_ns)
+    assert give(link, octets) == []
+    assert link.outstation.to_send(link.now_ns) == [response]
+    only(link.master.receive(response, link.now_ns), Answered)
+    only(link.ask(requests.events()), Answered)
+    assert "no valid aggressive mode MAC for user 7" in str(give(link, octets)), (
+        "recorded, and said again later"
+    )
+    assert link.done == [Function.DIRECT_OPERATE]
 
 
-def test_what_is_held_back_is_worth_nothing_after_the_next_one_or_a_challenge() -> None:
-    both = aggressive_pair()
-    held = control(both)
-    both.wait(6)  # no answer, and it is not repeated: it may have been done
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
-    both.done.clear()
-    assert "found no good proof of user 7" in str(give(both, held))
-    held = control(both)
-    give(both, fragments.encode(Fragment(Function.COLD_RESTART, 9)))
-    both.outstation.to_send(both.now_ns)
-    assert "found no good proof of user 7" in str(give(both, held))
-    assert not both.done
+def test_delayed_request_is_invalid_after_next_request_or_challenge() -> None:
+    link = aggressive_pair()
+    delayed = control(link)
+    link.wait(6)  # times out without a retry, because it may have been executed
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    link.done.clear()
+    assert "no valid aggressive mode MAC for user 7" in str(give(link, delayed))
+    delayed = control(link)
+    give(link, fragments.encode(Fragment(Function.COLD_RESTART, 9)))
+    link.outstation.to_send(link.now_ns)
+    assert "no valid aggressive mode MAC for user 7" in str(give(link, delayed))
+    assert not link.done
 
 
-def test_a_request_that_may_have_been_done_is_not_asked_again_plainly() -> None:
-    both = aggressive_pair()
-    both.done.clear()
+def test_possibly_executed_request_is_not_retried_without_aggressive_mode() -> None:
+    link = aggressive_pair()
+    link.done.clear()
     repeated = requests.direct_operate(LATCH)
-    both.master.ask(type(repeated)(function=repeated.function, objects=repeated.objects, repeats=1), token=1)
-    (octets,) = both.master.to_send(both.now_ns)
-    give(both, octets)
-    both.outstation.to_send(both.now_ns)  # and is lost
-    both.outstation.lost(both.now_ns)
-    both.outstation.connected(both.now_ns)
-    failed = only(both.wait(6), Failed)
-    assert failed == Failed(1, True, "the outstation refused it: authentication failed")
-    assert both.done == [Function.DIRECT_OPERATE]
+    link.master.ask(type(repeated)(function=repeated.function, objects=repeated.objects, repeats=1), token=1)
+    (octets,) = link.master.to_send(link.now_ns)
+    give(link, octets)
+    link.outstation.to_send(link.now_ns)  # the response is lost
+    link.outstation.lost(link.now_ns)
+    link.outstation.connected(link.now_ns)
+    failed = only(link.wait(6), Failed)
+    assert failed == Failed(1, True, "the outstation rejected it: authentication failed")
+    assert link.done == [Function.DIRECT_OPERATE]
 
 
-def test_a_broadcast_can_be_proven() -> None:
-    both = aggressive_pair()
-    both.done.clear()
-    both.master.ask(requests.direct_operate_no_ack(LATCH), token=1)
-    (octets,) = both.master.to_send(both.now_ns)
-    both.take(both.outstation.receive(octets, both.now_ns, Broadcast.NO_CONFIRM))
-    assert both.done == [Function.DIRECT_OPERATE_NO_ACK]
-    both.take(both.outstation.receive(octets, both.now_ns, Broadcast.NO_CONFIRM))
-    assert both.done == [Function.DIRECT_OPERATE_NO_ACK]
-    assert both.outstation.to_send(both.now_ns) == []
+def test_broadcast_can_be_authenticated() -> None:
+    link = aggressive_pair()
+    link.done.clear()
+    link.master.ask(requests.direct_operate_no_ack(LATCH), token=1)
+    (octets,) = link.master.to_send(link.now_ns)
+    link.take(link.outstation.receive(octets, link.now_ns, Broadcast.NO_CONFIRM))
+    assert link.done == [Function.DIRECT_OPERATE_NO_ACK]
+    link.take(link.outstation.receive(octets, link.now_ns, Broadcast.NO_CONFIRM))
+    assert link.done == [Function.DIRECT_OPERATE_NO_ACK]
+    assert link.outstation.to_send(link.now_ns) == []
 
 
 @pytest.mark.parametrize("mac", Mac)
-def test_with_every_kind_of_proof(mac: Mac) -> None:
-    both = Pair(
+def test_aggressive_mode_works_with_every_mac_algorithm(mac: Mac) -> None:
+    link = Pair(
         SecureMasterSession(7, USER, CIPHER, aggressive_mode=True),
         outstation(aggressive=True, mac=mac),
     )
     for _ in range(2):
-        only(both.ask(requests.direct_operate(LATCH)), Answered)
-    assert is_aggressive(said(both)[-1])
-    assert len(both.done) == 2
+        only(link.ask(requests.direct_operate(LATCH)), Answered)
+    assert is_aggressive(said(link)[-1])
+    assert len(link.done) == 2
 
 
 @pytest.mark.parametrize("unsolicited", [False, True])
-def test_a_response_may_want_its_confirm_proven(unsolicited: bool) -> None:
+def test_response_can_require_an_authenticated_confirm(unsolicited: bool) -> None:
     cipher = CIPHER._replace(random=bytes)  # session keys of zeros
-    both = Pair(SecureMasterSession(7, USER, cipher), outstation())
+    link = Pair(SecureMasterSession(7, USER, cipher), outstation())
     event = codec.encode_one(codec.indexed(32, 5, [1], [1], [7.5]))
-    wanted = codec.encode_one(security.objects_of(Challenge(41, 0, Mac.SHA256_16, 1, b"chance")))
+    challenge = codec.encode_one(security.objects_of(Challenge(41, 0, Mac.SHA256_16, 1, b"chance")))
     function, sequence = Function.UNSOLICITED_RESPONSE, 9
     if not unsolicited:
-        both.master.ask(requests.events(), token="poll")
-        (request,) = both.master.to_send(both.now_ns)
+        link.master.ask(requests.events(), token="poll")
+        (request,) = link.master.to_send(link.now_ns)
         function, sequence = Function.RESPONSE, request[0] % 16
-    response = Fragment(function, sequence, event + wanted, confirm=True, unsolicited=unsolicited)
+    response = Fragment(function, sequence, event + challenge, confirm=True, unsolicited=unsolicited)
     octets = fragments.encode(response)
-    received = only(both.master.receive(octets, both.now_ns), Received)
+    received = only(link.master.receive(octets, link.now_ns), Received)
     assert isinstance(received, Received)
-    assert [one.group for one in received.objects] == [32]
-    (confirm,) = both.master.to_send(both.now_ns)
-    found = open_fragment(confirm, Mac.SHA256_16)
-    assert found is not None
-    assert found.plain == fragments.confirmation(sequence, unsolicited=unsolicited)
-    assert (found.sequence, found.user) == (41, 7)
-    assert security.is_proven(Mac.SHA256_16, bytes(16), found.proof, octets, found.covered)
+    assert [header.group for header in received.objects] == [32]
+    (confirm,) = link.master.to_send(link.now_ns)
+    parsed = open_fragment(confirm, Mac.SHA256_16)
+    assert parsed is not None
+    assert parsed.plain == fragments.confirmation(sequence, unsolicited=unsolicited)
+    assert (parsed.sequence, parsed.user) == (41, 7)
+    assert security.is_proven(Mac.SHA256_16, bytes(16), parsed.proof, octets, parsed.covered)

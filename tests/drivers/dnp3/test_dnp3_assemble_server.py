@@ -1,4 +1,6 @@
-"""What only shows when the points of an outstation are placed; and any octets at all for what is placed."""
+"""Tests for errors detected when an outstation's points are assigned to indexes, and for
+arbitrary requests.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ from gateway.pipeline.plan.subscriptions import columns_of, kept_of
 from tests.drivers.dnp3.outstation_rig import POINTS, compiled
 
 FAULTS: dict[str, tuple[str, ...]] = {
-    "p2/speed at ai:1, where p1/speed is already, expected an index of its own": ('p*/speed: {at: "ai:1"}',),
+    "p2/speed at ai:1, which p1/speed already uses, expected a unique index": ('p*/speed: {at: "ai:1"}',),
     "p1/speed, a float, as binary input, expected ai:": ('p1/speed: {at: "bi:1"}',),
     "p1/name, a string, as analog input, expected os:": ('p1/name: {at: "ai:1"}',),
     "p1/on, a bool, as analog input, expected bi:": ('p1/on: {at: "ai:1"}',),
@@ -36,68 +38,68 @@ FAULTS: dict[str, tuple[str, ...]] = {
     "boc:1, expected bo:1, with command_class": ('p1/on: {at: "boc:1"}',),
     "command_class for analog inputs": ('p1/speed: {at: "ai:1", command_class: 1}',),
     "select without write": ('p1/speed: {at: "ao:1", select: true}',),
-    "'xy:1', expected a kind of point and its index": ('p1/speed: {at: "xy:1"}',),
+    "'xy:1', expected a point type and index": ('p1/speed: {at: "xy:1"}',),
 }
 LINKS = {
-    ", masters: {a: 1, b: 1}": "1, which is a's, expected an address of its own",
+    ", masters: {a: 1, b: 1}": "1, which a already uses, expected a unique address",
     ", masters: {a: 70000}": "the number 70000",
-    ", host: 10.0.0.1": "host and listen, expected one of them",
-    ", outstations: {b: 10}": "10, which is local's, expected an address of its own",
+    ", host: 10.0.0.1": "both host and listen, expected only one of them",
+    ", outstations: {b: 10}": "10, which local already uses, expected a unique address",
     ", outstations: {b: 11, c: 12, d: 13, e: 14}, masters: {a: 1, b: 2, c: 3, d: 4, e: 5, f: 6, g: 7}": (
-        "7 masters of 5 outstations, expected 32 pairs at most"
+        "7 masters for 5 outstations, expected at most 32 pairs"
     ),
     ", security: /nowhere/keys": "'/nowhere/keys', which cannot be read",
-    ", buffer: {replay: {live_first: true}}": "live_first at a server",
+    ", buffer: {replay: {live_first: true}}": "live_first on a server",
 }
 
 
 @pytest.mark.parametrize("said", FAULTS)
-def test_two_points_at_one_index_and_values_that_do_not_fit(tmp_path: Path, said: str) -> None:
+def test_index_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, said: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, *FAULTS[said])
     assert f"found {said}" in "\n".join(caught.value.errors)
 
 
 @pytest.mark.parametrize("more", LINKS)
-def test_what_a_link_cannot_be(tmp_path: Path, more: str) -> None:
+def test_invalid_link_settings_are_rejected(tmp_path: Path, more: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, *POINTS, more=more)
     assert f"found {LINKS[more]}" in "\n".join(caught.value.errors)
 
 
-def test_each_class_of_each_master_has_its_own_place_on_disk(tmp_path: Path) -> None:
-    found = compiled(
+def test_each_event_class_of_each_master_has_its_own_backlog(tmp_path: Path) -> None:
+    result = compiled(
         tmp_path, *POINTS, 'p1/speed: {at: "ai:0", event_class: 1}', more=", masters: {a: 1, b: 2}"
     )
-    kept = {
-        one.name: [
+    backlogs = {
+        backlog.name: [
             (lane, layout.points[column].name)
-            for lane, columns in columns_of(one, found.layouts).items()
-            for layout, own in columns.items()
-            for column in own
+            for lane, columns in columns_of(backlog, result.layouts).items()
+            for layout, layout_columns in columns.items()
+            for column in layout_columns
         ]
-        for one in kept_of(found.site)
+        for backlog in kept_of(result.site)
     }
-    assert set(kept) == {f"server scada {name}/{number}" for name in "ab" for number in (1, 2, 3)}
-    assert {name for _lane, name in kept["server scada a/2"]} == {"p1/speed", "p2/speed"}
-    assert {name for _lane, name in kept["server scada a/1"]} == {
+    assert set(backlogs) == {f"server scada {name}/{number}" for name in "ab" for number in (1, 2, 3)}
+    assert {name for _lane, name in backlogs["server scada a/2"]} == {"p1/speed", "p2/speed"}
+    assert {name for _lane, name in backlogs["server scada a/1"]} == {
         "p1/on", "p2/on", "p1/name", "p2/name", "p1/speed",
     }  # fmt: skip
-    assert kept["server scada b/3"] == [(Priority.ALARM, "p1/state"), (Priority.ALARM, "p2/state")]
+    assert backlogs["server scada b/3"] == [(Priority.ALARM, "p1/state"), (Priority.ALARM, "p2/state")]
 
 
-def test_points_of_an_outstation_that_is_not_there(tmp_path: Path) -> None:
+def test_points_of_unknown_outstation_are_rejected(tmp_path: Path) -> None:
     more = "  - {link: scada, outstation: bay-3, points: {p1/on: {at: 'bi:0'}}}\n"
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, *POINTS, more=", outstations: {bay-2: 11}", entries=more)
     assert "found bay-3, expected bay-2" in "\n".join(caught.value.errors)
 
 
-# --- any octets at all --------------------------------------------------------------------------------------
+# Arbitrary requests
 
 
 class FakeCommandService:
-    """Takes every command at once."""
+    """Command service that accepts every command immediately."""
 
     def offline_reason(self, _device: str) -> str:
         return ""
@@ -114,26 +116,26 @@ class FakeCommandService:
 
 
 class Unheard:
-    """A line that somebody else looks at."""
+    """Stub connection that ignores wake-ups."""
 
     def wake(self) -> None: ...
 
 
 def at_once(_name: str, work: Coroutine[Any, Any, None]) -> None:
-    """Nothing here waits for anything."""
+    """Run a coroutine that must complete without suspending."""
     with pytest.raises(StopIteration):
         work.send(None)
 
 
 def outstation() -> Dnp3Server:
-    """With everything allowed, and a value in every point."""
+    """Build a server that allows every function and has a value for every point."""
     with TemporaryDirectory() as folder:
-        found = compiled(Path(folder), *POINTS, more=", clock: accept, restart: accept")
+        result = compiled(Path(folder), *POINTS, more=", clock: accept, restart: accept")
     server = make_server(
-        found.servers["scada"], command_service=FakeCommandService(), launch=at_once, clock=SystemClock()
+        result.servers["scada"], command_service=FakeCommandService(), launch=at_once, clock=SystemClock()
     )
-    image = Image(found.layouts)
-    for layout in found.layouts:
+    image = Image(result.layouts)
+    for layout in result.layouts:
         values: dict[str, Value] = {"speed": 1.5, "state": 7, "on": True, "name": "ab"}
         image.update(
             Batch(layout=layout, values=tuple(values[point.tag] for point in layout.points), received_ns=1)
@@ -155,10 +157,10 @@ OBJECTS = st.binary(max_size=64) | st.lists(HEADERS, max_size=6).map(b"".join)
 @given(st.lists(st.tuples(st.sampled_from(sorted(FUNCTIONS)), st.integers(0, 15), OBJECTS), max_size=6))
 @settings(max_examples=300, deadline=None)
 def test_any_request_is_answered_or_counted(said: list[tuple[int, int, bytes]]) -> None:
-    """What a request may touch is behind a door that insists on sensible values."""
+    """The fake command service also asserts that every command has a value."""
     (master,) = SERVER.masters.values()
     session = master.session
-    master.line = Unheard()  # type: ignore[assignment]  # all that is asked of it here
+    master.line = Unheard()  # type: ignore[assignment]  # partial stub
     session.connected(0)
     try:
         for function, sequence, octets in said:
@@ -166,10 +168,10 @@ def test_any_request_is_answered_or_counted(said: list[tuple[int, int, bytes]]) 
             for event in session.receive(request, 1):
                 master.take(event)
                 assert not isinstance(event, Asked) or not event.wants_answer or session._open is None
-            for answer in session.to_send(1):
-                found: Fragment = fragments.decode(answer)
-                assert len(answer) <= session.settings.fragment_size
-                assert found.function in {Function.RESPONSE, Function.UNSOLICITED_RESPONSE}
+            for response in session.to_send(1):
+                decoded: Fragment = fragments.decode(response)
+                assert len(response) <= session.settings.fragment_size
+                assert decoded.function in {Function.RESPONSE, Function.UNSOLICITED_RESPONSE}
     finally:
         for event in session.lost(2):
             master.take(event)

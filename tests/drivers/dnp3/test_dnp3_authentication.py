@@ -1,4 +1,6 @@
-"""Secure Authentication: with what yadnp3's own master said, and between our stations."""
+"""Tests for Secure Authentication, against transcripts of yadnp3's master and between the gateway's own
+stations.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ SPOILED = 5_000
 
 
 def transcript(mac: Mac) -> tuple[bytes, list[tuple[str, bytes]]]:
-    """The update key, and who said what."""
+    """Return the update key and the (direction, fragment) pairs of a transcript."""
     rows = [line.split() for line in TRANSCRIPTS.read_text().splitlines() if line.startswith(f"{mac.name} ")]
     return bytes([int(rows[0][1])]) * int(rows[0][2]), [(row[3], bytes.fromhex(row[4])) for row in rows]
 
@@ -56,35 +58,35 @@ def said_by_outstation(octets: bytes) -> security.Object | int | None:
 
 
 @pytest.mark.parametrize("mac", Mac)
-def test_our_outstation_says_again_what_opendnp3_s_master_believed(mac: Mac) -> None:
+def test_outstation_reproduces_responses_accepted_by_opendnp3_master(mac: Mac) -> None:
     key, lines = transcript(mac)
-    theirs = [octets for way, octets in lines if way == ">"]
-    ours = [octets for way, octets in lines if way == "<"]
-    found = [said_by_outstation(octets) for octets in ours]
-    chances = [one.data for one in found if isinstance(one, Challenge | KeyStatus)]
+    from_master = [octets for direction, octets in lines if direction == ">"]
+    from_outstation = [octets for direction, octets in lines if direction == "<"]
+    decoded = [said_by_outstation(octets) for octets in from_outstation]
+    chances = [item.data for item in decoded if isinstance(item, Challenge | KeyStatus)]
     cipher = CIPHER._replace(random=lambda _: chances.pop(0))
     session = SecureOutstationSession(
         Plant(g1=3, g10=3), {1: Credential((key,))}, cipher, security_settings=SecuritySettings(mac=mac)
     )
     session.connected(0)
-    said, done = session.to_send(0), []
-    for octets in theirs:
+    sent, done = session.to_send(0), []
+    for octets in from_master:
         for event in session.receive(octets, 0):
             assert isinstance(event, Asked)
             done.append(event.function)
             session.answer(event.number, 0, with_statuses(event.objects, [Status.SUCCESS]))
-        said += session.to_send(0)
-    assert said == ours
+        sent += session.to_send(0)
+    assert sent == from_outstation
     assert done == [Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE]
     assert not chances
 
 
 @pytest.mark.parametrize("mac", Mac)
-def test_our_master_says_what_opendnp3_s_master_said(mac: Mac) -> None:
+def test_master_reproduces_requests_of_opendnp3_master(mac: Mac) -> None:
     key, lines = transcript(mac)
-    theirs = [octets for way, octets in lines if way == ">"]
+    from_master = [octets for direction, octets in lines if direction == ">"]
     status, change = (
-        next(found for way, octets in lines if isinstance(found := said_by_outstation(octets), kind))
+        next(item for direction, octets in lines if isinstance(item := said_by_outstation(octets), kind))
         for kind in (KeyStatus, KeyChange)
     )
     assert isinstance(status, KeyStatus)
@@ -94,157 +96,160 @@ def test_our_master_says_what_opendnp3_s_master_said(mac: Mac) -> None:
     chances = list(keys)
     session = SecureMasterSession(1, Credential((key,)), CIPHER._replace(random=lambda _: chances.pop(0)))
     session.connected(0)
-    for fragment in map(fragments.decode, theirs):
+    for fragment in map(fragments.decode, from_master):
         if fragment.function not in (Function.CONFIRM, Function.AUTHENTICATION_REQUEST):
-            asked = tuple(codec.decode(fragment.objects, fragment.function))
+            objects = tuple(codec.decode(fragment.objects, fragment.function))
             function = Function(fragment.function)
             selection = Function.SELECT if function is Function.OPERATE else None
-            session.ask(Request(function=function, objects=asked, selection=selection), token=function)
-    said, events = session.to_send(0), []
-    for way, octets in lines:
-        if way == "<":
+            session.ask(Request(function=function, objects=objects, selection=selection), token=function)
+    sent, events = session.to_send(0), []
+    for direction, octets in lines:
+        if direction == "<":
             events += session.receive(octets, 0)
-            said += session.to_send(0)
-    assert said == theirs
-    assert len([one for one in events if isinstance(one, Answered)]) == 7
+            sent += session.to_send(0)
+    assert sent == from_master
+    assert len([event for event in events if isinstance(event, Answered)]) == 7
     assert session.has_keys
 
 
-def test_critical_requests_are_proven_and_others_need_not_be() -> None:
-    both = pair()
-    assert isinstance(both.outstation, SecureOutstationSession)
-    assert both.outstation.key_state(7, both.now_ns) is KeyState.OK
-    both.ask(requests.events())
-    assert both.outstation.statistics[Statistic.CRITICAL_RECEIVED] == 0
-    events = both.ask(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
-    assert [one.token for one in events if isinstance(one, Answered)] == [Function.SELECT, Function.OPERATE]
-    only(both.ask(requests.direct_operate_no_ack(LATCH)), Sent)
-    assert both.done == [Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE_NO_ACK]
-    assert both.outstation.statistics[Statistic.AUTHENTICATED] == 3
-
-
-def test_what_an_outstation_wants_proven_besides() -> None:
-    both = pair(also=frozenset({Function.READ}))
-    only(both.ask(requests.events()), Answered)
-    assert isinstance(both.outstation, SecureOutstationSession)
-    assert both.outstation.statistics[Statistic.AUTHENTICATED] == 1
-
-
-def test_a_master_without_the_right_key_can_read_and_is_told_why_it_cannot_control() -> None:
-    both = Pair(SecureMasterSession(7, Credential((bytes(16),)), CIPHER), outstation())
-    reasons = [one.reason for one in both.told if isinstance(one, Unauthenticated)]
-    assert reasons == [
-        "session keys of user 7: the update key differs",
-        "session keys of user 7: the outstation refused it: authentication failed",
+def test_only_critical_requests_are_authenticated() -> None:
+    link = pair()
+    assert isinstance(link.outstation, SecureOutstationSession)
+    assert link.outstation.key_state(7, link.now_ns) is KeyState.OK
+    link.ask(requests.events())
+    assert link.outstation.statistics[Statistic.CRITICAL_RECEIVED] == 0
+    events = link.ask(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
+    assert [event.token for event in events if isinstance(event, Answered)] == [
+        Function.SELECT,
+        Function.OPERATE,
     ]
-    only(both.ask(requests.events()), Answered)
-    failed = only(both.ask(requests.direct_operate(LATCH)), Failed)
+    only(link.ask(requests.direct_operate_no_ack(LATCH)), Sent)
+    assert link.done == [Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE_NO_ACK]
+    assert link.outstation.statistics[Statistic.AUTHENTICATED] == 3
+
+
+def test_outstation_can_mark_more_functions_as_critical() -> None:
+    link = pair(also=frozenset({Function.READ}))
+    only(link.ask(requests.events()), Answered)
+    assert isinstance(link.outstation, SecureOutstationSession)
+    assert link.outstation.statistics[Statistic.AUTHENTICATED] == 1
+
+
+def test_master_with_wrong_key_can_read_but_controls_fail_with_reason() -> None:
+    link = Pair(SecureMasterSession(7, Credential((bytes(16),)), CIPHER), outstation())
+    reasons = [event.reason for event in link.told if isinstance(event, Unauthenticated)]
+    assert reasons == [
+        "session keys of user 7: the update key does not match",
+        "session keys of user 7: the outstation rejected it: authentication failed",
+    ]
+    only(link.ask(requests.events()), Answered)
+    failed = only(link.ask(requests.direct_operate(LATCH)), Failed)
     assert failed == Failed(
         Function.DIRECT_OPERATE, False,
-        "the outstation asks for Secure Authentication, and there are no session keys",
+        "the outstation requires Secure Authentication, but there are no session keys",
     )  # fmt: skip
-    assert not both.done
+    assert not link.done
     assert (
-        len([one for one in both.wait(RETRY_S + 1) if isinstance(one, Unauthenticated)]) >= 2
-    )  # tries again
+        len([event for event in link.wait(RETRY_S + 1) if isinstance(event, Unauthenticated)]) >= 2
+    )  # the master retries
 
 
-def test_other_users_other_wraps_and_plain_masters_are_refused() -> None:
-    stranger = Pair(SecureMasterSession(8, USER, CIPHER), outstation())
-    assert [one.reason for one in stranger.told if isinstance(one, Unauthenticated)] == [
-        "found the user 8, expected [7]", "session keys of user 8: the outstation refused it: unknown user"
+def test_unknown_user_wrong_key_wrap_and_insecure_master_are_rejected() -> None:
+    unknown_user = Pair(SecureMasterSession(8, USER, CIPHER), outstation())
+    assert [event.reason for event in unknown_user.told if isinstance(event, Unauthenticated)] == [
+        "found user 8, expected [7]", "session keys of user 8: the outstation rejected it: unknown user"
     ]  # fmt: skip
     longer = Pair(SecureMasterSession(7, Credential((bytes(32),)), CIPHER), outstation())
     assert "found the key wrap 1, expected 2" in str(longer.told)
-    plain = Pair(MasterSession(), outstation())
-    failed = only(plain.ask(requests.direct_operate(LATCH)), Failed)
+    insecure = Pair(MasterSession(), outstation())
+    failed = only(insecure.ask(requests.direct_operate(LATCH)), Failed)
     assert isinstance(failed, Failed)
-    assert "asks for Secure Authentication" in failed.reason
-    assert not plain.done
+    assert "requires Secure Authentication" in failed.reason
+    assert not insecure.done
 
 
-def test_session_keys_are_changed_in_time_and_after_many_proofs() -> None:
-    both = pair()
-    assert isinstance(both.outstation, SecureOutstationSession)
+def test_session_keys_are_changed_by_age_and_by_use_count() -> None:
+    link = pair()
+    assert isinstance(link.outstation, SecureOutstationSession)
     changes = Statistic.SESSION_KEY_CHANGES
-    both.wait(KEYS_S * 3 + 1)
-    assert both.outstation.statistics[changes] == 4
+    link.wait(KEYS_S * 3 + 1)
+    assert link.outstation.statistics[changes] == 4
     for _ in range(KEYS_USES):
-        both.ask(requests.direct_operate(LATCH))
-    assert both.outstation.statistics[changes] == 5
-    both.ask(requests.direct_operate(LATCH))
-    assert both.outstation.statistics[changes] == 5
-    assert len(both.done) == KEYS_USES + 1
-    both.master.lost(both.now_ns)
-    both.outstation.lost(both.now_ns)
-    both.connect()
-    assert both.outstation.statistics[changes] == 6
+        link.ask(requests.direct_operate(LATCH))
+    assert link.outstation.statistics[changes] == 5
+    link.ask(requests.direct_operate(LATCH))
+    assert link.outstation.statistics[changes] == 5
+    assert len(link.done) == KEYS_USES + 1
+    link.master.lost(link.now_ns)
+    link.outstation.lost(link.now_ns)
+    link.connect()
+    assert link.outstation.statistics[changes] == 6
 
 
 @pytest.mark.parametrize("limit", [{"keys_uses": 1}, {"keys_s": 60}], ids=str)
-def test_keys_that_the_outstation_holds_for_spent_are_renewed_and_the_control_was_not_done(
+def test_expired_keys_fail_the_control_and_are_renewed(
     limit: dict[str, int],
 ) -> None:
-    both = pair(**limit)
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
-    both.wait(61)
-    failed = only(both.ask(requests.direct_operate(LATCH)), Failed)
+    link = pair(**limit)
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    link.wait(61)
+    failed = only(link.ask(requests.direct_operate(LATCH)), Failed)
     assert failed == Failed(
-        Function.DIRECT_OPERATE, False, "the outstation refused it: authentication failed"
+        Function.DIRECT_OPERATE, False, "the outstation rejected it: authentication failed"
     )
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
-    assert len(both.done) == 2
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    assert len(link.done) == 2
 
 
-def test_who_plays_a_control_again_gets_no_proof_for_it() -> None:
-    both = pair()
-    both.ask(requests.direct_operate(LATCH))
-    request = [octets for way, octets in both.wire if way == ">"][-2]
+def test_master_does_not_authenticate_a_replayed_control() -> None:
+    link = pair()
+    link.ask(requests.direct_operate(LATCH))
+    request = [octets for direction, octets in link.wire if direction == ">"][-2]
     assert fragments.decode(request).function == Function.DIRECT_OPERATE
-    both.outstation.receive(request, both.now_ns)
-    (challenge,) = both.outstation.to_send(both.now_ns)
-    both.master.receive(challenge, both.now_ns)
-    assert both.master.to_send(both.now_ns) == [], "it was answered"
-    both.master.ask(requests.direct_operate(LATCH), token=1)
-    (request,) = both.master.to_send(both.now_ns)
-    both.outstation.receive(request, both.now_ns)
-    (challenge,) = both.outstation.to_send(both.now_ns)
+    link.outstation.receive(request, link.now_ns)
+    (challenge,) = link.outstation.to_send(link.now_ns)
+    link.master.receive(challenge, link.now_ns)
+    assert link.master.to_send(link.now_ns) == [], "it was answered"
+    link.master.ask(requests.direct_operate(LATCH), token=1)
+    (request,) = link.master.to_send(link.now_ns)
+    link.outstation.receive(request, link.now_ns)
+    (challenge,) = link.outstation.to_send(link.now_ns)
     for expected in (1, 0):
-        both.master.receive(challenge, both.now_ns)
-        assert len(both.master.to_send(both.now_ns)) == expected
+        link.master.receive(challenge, link.now_ns)
+        assert len(link.master.to_send(link.now_ns)) == expected
 
 
-def test_what_was_recorded_proves_nothing_later() -> None:
-    both = pair()
-    both.ask(requests.direct_operate(LATCH))
-    request, reply = [octets for way, octets in both.wire if way == ">"][-2:]
+def test_replayed_messages_are_rejected() -> None:
+    link = pair()
+    link.ask(requests.direct_operate(LATCH))
+    request, reply = [octets for direction, octets in link.wire if direction == ">"][-2:]
     for replayed in ([reply], [request, reply], [request, reply, reply]):
         for octets in replayed:
-            both.take(both.outstation.receive(octets, both.now_ns))
-    changes = [octets for _, octets in both.wire if isinstance(said_by_outstation(octets), KeyChange)]
-    both.take(both.outstation.receive(changes[0], both.now_ns))
-    assert both.done == [Function.DIRECT_OPERATE]
-    assert isinstance(both.outstation, SecureOutstationSession)
-    assert both.outstation.statistics[Statistic.FAILED_SESSION_KEY_CHANGES] == 1
+            link.take(link.outstation.receive(octets, link.now_ns))
+    changes = [octets for _, octets in link.wire if isinstance(said_by_outstation(octets), KeyChange)]
+    link.take(link.outstation.receive(changes[0], link.now_ns))
+    assert link.done == [Function.DIRECT_OPERATE]
+    assert isinstance(link.outstation, SecureOutstationSession)
+    assert link.outstation.statistics[Statistic.FAILED_SESSION_KEY_CHANGES] == 1
 
 
-def challenge(both: Pair, function: Function = Function.DIRECT_OPERATE) -> bytes:
-    """The right answer to the challenge of a control, not yet given."""
-    both.master.ask(Request(function=function, objects=(LATCH,), repeats=1), token="control")
-    (control,) = both.master.to_send(both.now_ns)
-    both.outstation.receive(control, both.now_ns)
-    (asked,) = both.outstation.to_send(both.now_ns)
-    both.master.receive(asked, both.now_ns)
-    (reply,) = both.master.to_send(both.now_ns)
+def challenge(link: Pair, function: Function = Function.DIRECT_OPERATE) -> bytes:
+    """Start a control and return the correct reply to its challenge, without delivering it."""
+    link.master.ask(Request(function=function, objects=(LATCH,), repeats=1), token="control")
+    (control,) = link.master.to_send(link.now_ns)
+    link.outstation.receive(control, link.now_ns)
+    (challenge_octets,) = link.outstation.to_send(link.now_ns)
+    link.master.receive(challenge_octets, link.now_ns)
+    (reply,) = link.master.to_send(link.now_ns)
     return reply
 
 
-def test_a_challenge_is_for_one_reply_right_or_wrong_on_one_link_and_void_after_another_request() -> None:
-    wrong = pair()
-    reply = challenge(wrong)
-    wrong.take(wrong.outstation.receive(reply[:-1] + bytes([reply[-1] ^ 1]), wrong.now_ns))
-    wrong.take(wrong.outstation.receive(reply, wrong.now_ns))
-    assert not wrong.done
+def test_challenge_allows_one_reply_and_is_voided_by_new_request_or_reconnect() -> None:
+    wrong_mac = pair()
+    reply = challenge(wrong_mac)
+    wrong_mac.take(wrong_mac.outstation.receive(reply[:-1] + bytes([reply[-1] ^ 1]), wrong_mac.now_ns))
+    wrong_mac.take(wrong_mac.outstation.receive(reply, wrong_mac.now_ns))
+    assert not wrong_mac.done
     later = pair()
     reply = challenge(later)
     later.outstation.receive(fragments.encode(Fragment(Function.READ, 9)), later.now_ns)
@@ -269,15 +274,15 @@ def test_a_challenge_is_for_one_reply_right_or_wrong_on_one_link_and_void_after_
     assert twice.outstation.statistics[Statistic.AUTHENTICATED] == 1
 
 
-def test_a_key_status_is_for_one_change_by_its_user() -> None:
+def test_key_status_allows_one_key_change_by_its_user() -> None:
     other = bytes(16)
     session = SecureOutstationSession(Plant(g1=1), {7: USER, 8: Credential((other,))}, CIPHER)
     session.connected(0)
     session.to_send(0)
 
     def change_after_status(user: int, *keys: bytes) -> KeyState:
-        asked = codec.encode_one(codec.single(security.GROUP, 4, 7))
-        session.receive(fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, 0, asked)), 0)
+        status_request = codec.encode_one(codec.single(security.GROUP, 4, 7))
+        session.receive(fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, 0, status_request)), 0)
         status = said_by_outstation(session.to_send(0)[-1])
         assert isinstance(status, KeyStatus)
         packed = security.pack_keys(SessionKeys(bytes(16), bytes(16)), security.encode(status))
@@ -292,17 +297,17 @@ def test_a_key_status_is_for_one_change_by_its_user() -> None:
     assert change_after_status(7, KEY) is KeyState.OK
 
 
-def test_a_repeated_control_that_is_refused_may_have_been_done() -> None:
-    both = pair(keys_uses=1)
-    both.take(both.outstation.receive(challenge(both), both.now_ns))
-    both.outstation.to_send(both.now_ns)  # and is lost
-    failed = only(both.wait(6), Failed)
-    assert failed == Failed("control", True, "the outstation refused it: authentication failed")
-    assert both.done == [Function.DIRECT_OPERATE]
+def test_rejected_retry_of_control_counts_as_possibly_executed() -> None:
+    link = pair(keys_uses=1)
+    link.take(link.outstation.receive(challenge(link), link.now_ns))
+    link.outstation.to_send(link.now_ns)  # the response is lost
+    failed = only(link.wait(6), Failed)
+    assert failed == Failed("control", True, "the outstation rejected it: authentication failed")
+    assert link.done == [Function.DIRECT_OPERATE]
 
 
 def agreeing() -> tuple[SecureMasterSession, bytes]:
-    """A master that has sent session keys of zeros, and what it sent."""
+    """Return a master that has sent all-zero session keys, and its key change message."""
     session = SecureMasterSession(7, USER, CIPHER._replace(random=bytes))
     session.connected(0)
     session.to_send(0)
@@ -315,21 +320,21 @@ def trusts(session: SecureMasterSession) -> bool:
     return session.has_keys
 
 
-def said(sequence: int, found: security.Object) -> bytes:
-    octets = codec.encode_one(security.objects_of(found))
+def said(sequence: int, item: security.Object) -> bytes:
+    octets = codec.encode_one(security.objects_of(item))
     return fragments.encode(Fragment(Function.AUTHENTICATION_RESPONSE, sequence, octets))
 
 
-def test_a_master_believes_in_keys_only_with_proof() -> None:
+def test_master_accepts_session_keys_only_with_valid_mac() -> None:
     session, change = agreeing()
     proof = security.prove(Mac.SHA1_8, bytes(16), change)
     good = KeyStatus(2, 7, 1, KeyState.OK, Mac.SHA1_8, b"chance", proof)
-    for wrong in (
+    for invalid in (
         good._replace(proof=bytes(8)), good._replace(state=KeyState.NOT_SET), good._replace(user=8),
         good._replace(mac=77), Challenge(1, 0, 4, 1, b"four"),
     ):  # fmt: skip
         other, _ = agreeing()
-        assert isinstance(only(other.receive(said(1, wrong), 0), Unauthenticated), Unauthenticated)
+        assert isinstance(only(other.receive(said(1, invalid), 0), Unauthenticated), Unauthenticated)
         assert not trusts(other)
     assert session.receive(said(5, good), 0) == []
     assert not trusts(session)
@@ -337,7 +342,7 @@ def test_a_master_believes_in_keys_only_with_proof() -> None:
     assert trusts(session)
     session.ask(requests.direct_operate(LATCH), token="control")
     assert len(session.to_send(0)) == 1
-    session.receive(said(1, Challenge(1, 0, Mac.SHA1_8, 1, b"four")), 0)  # of another request
+    session.receive(said(1, Challenge(1, 0, Mac.SHA1_8, 1, b"four")), 0)  # belongs to another request
     assert session.to_send(0) == []
     session.lost(0)
     session.connected(0)
@@ -348,42 +353,42 @@ def test_a_master_believes_in_keys_only_with_proof() -> None:
     assert len(session.to_send(0)) == 1
 
 
-def test_nobody_proves_a_broadcast_and_late_proofs_are_worth_nothing() -> None:
-    both = pair()
+def test_broadcast_is_not_challenged_and_unanswered_challenge_times_out() -> None:
+    link = pair()
     control = fragments.encode(Fragment(Function.DIRECT_OPERATE_NO_ACK, 5, codec.encode_one(LATCH)))
-    assert both.outstation.receive(control, both.now_ns, Broadcast.CONFIRM) == []
-    assert both.outstation.to_send(both.now_ns) == []
-    both.outstation.receive(control, both.now_ns)
-    assert both.outstation.to_send(both.now_ns)
-    late = both.wait(3)
-    assert late == [Unauthenticated("DIRECT_OPERATE_NO_ACK: no proof within 2 s")]
-    assert not both.done
+    assert link.outstation.receive(control, link.now_ns, Broadcast.CONFIRM) == []
+    assert link.outstation.to_send(link.now_ns) == []
+    link.outstation.receive(control, link.now_ns)
+    assert link.outstation.to_send(link.now_ns)
+    late = link.wait(3)
+    assert late == [Unauthenticated("DIRECT_OPERATE_NO_ACK: no reply to the challenge within 2 s")]
+    assert not link.done
     aggressive = codec.encode([codec.single(120, 3, 1, 7), LATCH])
-    both.outstation.receive(fragments.encode(Fragment(Function.DIRECT_OPERATE, 6, aggressive)), both.now_ns)
-    (refused,) = both.outstation.to_send(both.now_ns)
-    assert said_by_outstation(refused) == Fault(0, 0, 0, Refusal.NO_AGGRESSIVE_MODE, 0)
+    link.outstation.receive(fragments.encode(Fragment(Function.DIRECT_OPERATE, 6, aggressive)), link.now_ns)
+    (rejection,) = link.outstation.to_send(link.now_ns)
+    assert said_by_outstation(rejection) == Fault(0, 0, 0, Refusal.NO_AGGRESSIVE_MODE, 0)
 
 
-def test_a_control_without_an_answer_leaves_room_for_its_challenge() -> None:
+def test_master_waits_for_challenge_after_no_ack_control() -> None:
     session = SecureMasterSession(7, USER, CIPHER)
-    both = Pair(session, outstation())
+    link = Pair(session, outstation())
     session.ask(requests.direct_operate_no_ack(LATCH), token="control")
     session.ask(requests.events(), token="poll")
-    assert len(session.to_send(both.now_ns)) == 1
-    assert session.on_deadline(both.now_ns) == [Sent("control")]
-    assert session.deadline_ns() == both.now_ns + int(CHALLENGE_S * S)
-    session.on_deadline(both.now_ns + int(CHALLENGE_S * S))
-    assert len(session.to_send(both.now_ns + int(CHALLENGE_S * S))) == 1
+    assert len(session.to_send(link.now_ns)) == 1
+    assert session.on_deadline(link.now_ns) == [Sent("control")]
+    assert session.deadline_ns() == link.now_ns + int(CHALLENGE_S * S)
+    session.on_deadline(link.now_ns + int(CHALLENGE_S * S))
+    assert len(session.to_send(link.now_ns + int(CHALLENGE_S * S))) == 1
 
 
-def test_an_outstation_without_secure_authentication_is_still_asked() -> None:
-    both = Pair(
+def test_outstation_without_secure_authentication_still_gets_requests() -> None:
+    link = Pair(
         SecureMasterSession(7, USER, CIPHER),
         OutstationSession(Plant(g1=3), OutstationSettings()),
     )
-    only(both.ask(requests.direct_operate(LATCH)), Answered)
-    reason = "session keys of user 7: the outstation answered only DEVICE_RESTART NO_FUNCTION"
-    assert Unauthenticated(reason) in both.told
+    only(link.ask(requests.direct_operate(LATCH)), Answered)
+    reason = "session keys of user 7: the outstation responded only with DEVICE_RESTART NO_FUNCTION"
+    assert Unauthenticated(reason) in link.told
 
 
 @pytest.mark.parametrize(
@@ -394,7 +399,7 @@ def test_an_outstation_without_secure_authentication_is_still_asked() -> None:
     ],
     ids=lambda found: type(found).__name__,
 )  # fmt: skip
-def test_objects_there_and_back(found: security.Object) -> None:
+def test_security_objects_round_trip(found: security.Object) -> None:
     octets = security.encode(found)
     variation = security.VARIATIONS[type(found)]
     assert security.decode(variation, octets) == found
@@ -402,13 +407,13 @@ def test_objects_there_and_back(found: security.Object) -> None:
         security.decode(variation, octets[:5])
 
 
-def test_words_of_an_exchange() -> None:
-    both = pair()
-    both.ask(requests.direct_operate(LATCH))
-    words = [f"{way} {describe_fragment(octets)}" for way, octets in both.wire]
+def test_authentication_exchange_is_described() -> None:
+    link = pair()
+    link.ask(requests.direct_operate(LATCH))
+    descriptions = [f"{direction} {describe_fragment(octets)}" for direction, octets in link.wire]
     assert [
-        one.replace(", DEVICE_RESTART", "").replace("AUTHENTICATION_", "").replace(" authentication", "")
-        for one in words
+        line.replace(", DEVICE_RESTART", "").replace("AUTHENTICATION_", "").replace(" authentication", "")
+        for line in descriptions
     ] == [
         "> REQUEST 0: g120v4: 7",
         "< RESPONSE 0: g120v5: sequence 1, user 7, wrap 1, not set, sha256 16, 16 octets",
@@ -421,7 +426,7 @@ def test_words_of_an_exchange() -> None:
     ]
 
 
-def test_what_makes_no_sense_is_refused() -> None:
+def test_invalid_settings_and_key_data_are_rejected() -> None:
     with pytest.raises(LocalProtocolError, match="found 5 octets, expected 16 or 32"):
         SecureMasterSession(1, Credential((b"short",)), CIPHER)
     with pytest.raises(LocalProtocolError, match="user: found 0"):
@@ -442,19 +447,19 @@ def test_what_makes_no_sense_is_refused() -> None:
     assert security.unpack_keys(security.pack_keys(SessionKeys(bytes(8), bytes(8)), b"s"), b"s") is None
 
 
-def test_spoiled_authentication_messages_prove_nothing() -> None:
+def test_corrupted_authentication_messages_execute_nothing() -> None:
     dice = random.Random(120)
     lines = [line for mac in Mac for line in transcript(mac)[1]]
-    both = pair()
-    both.ask(requests.direct_operate(LATCH))
-    both.done.clear()
+    link = pair()
+    link.ask(requests.direct_operate(LATCH))
+    link.done.clear()
     for _ in range(SPOILED):
         octets = bytearray(dice.choice(lines)[1])
         for _ in range(dice.randint(1, 4)):
             octets[dice.randrange(1, len(octets))] = dice.randrange(256)
-        both.take(both.outstation.receive(bytes(octets), both.now_ns))
-        both.take(both.master.receive(bytes(octets), both.now_ns))
-        both.outstation.to_send(both.now_ns)
-        both.master.to_send(both.now_ns)
+        link.take(link.outstation.receive(bytes(octets), link.now_ns))
+        link.take(link.master.receive(bytes(octets), link.now_ns))
+        link.outstation.to_send(link.now_ns)
+        link.master.to_send(link.now_ns)
         assert describe_fragment(bytes(octets))
-    assert not both.done
+    assert not link.done

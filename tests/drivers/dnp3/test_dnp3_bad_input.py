@@ -1,4 +1,4 @@
-"""What the master's driver makes of outstations that are wrong, late, or too much."""
+"""Tests for how the master driver handles malformed, late or excessive outstation traffic."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def unsolicited(sequence: int, value: float, objects: bytes = b"") -> Fragment:
     return Fragment(Function.UNSOLICITED_RESPONSE, sequence, events + objects, confirm=True, unsolicited=True)
 
 
-def test_frames_with_a_wrong_checksum_are_noise() -> None:
+def test_frames_with_wrong_checksum_are_ignored() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         say(rig, unsolicited(5, 7.0), spoil=True)
@@ -60,18 +60,18 @@ def test_frames_with_a_wrong_checksum_are_noise() -> None:
         ("20 05 17 ff 02", {"voltage"}),
     ],
     ids=[
-        "a count that lies", "one of two is cut off", "a variation that nobody knows", "two of them",
+        "a count that lies", "second of two truncated", "unknown variation", "two unknown objects",
         "static ones",
-        "a group that nobody knows", "one without points", "a header that is cut", "more than there is",
+        "unknown group", "one without points", "a header that is cut", "count exceeds data",
     ],
 )  # fmt: skip
-def test_what_cannot_be_read_is_told_with_its_octets_and_all_is_read_again(
+def test_unparsable_objects_are_logged_and_trigger_an_integrity_poll(
     rest: str, doubted: set[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rtu = rig.driver.devices["rtu"]
-        for scans, sequence in ((2, 5), (2, 6)):  # the second time not at once
+        for scans, sequence in ((2, 5), (2, 6)):  # the second integrity poll is delayed
             rig.shown.history.clear()
             say(rig, unsolicited(sequence, 7.0, bytes.fromhex(rest)))
             await asyncio.sleep(0.0005)
@@ -91,12 +91,13 @@ def test_what_cannot_be_read_is_told_with_its_octets_and_all_is_read_again(
 
     with caplog.at_level(logging.ERROR):
         driven(SITE, script)
-    told = [one for one in caplog.records if "cannot be understood" in one.message]
-    assert len(told) == 2
-    assert all(one.octets and rest.endswith(one.octets) for one in told)  # type: ignore[attr-defined]  # a fact
+    records = [record for record in caplog.records if "cannot parse frame" in record.message]
+    assert len(records) == 2
+    # a fact
+    assert all(record.octets and rest.endswith(record.octets) for record in records)  # type: ignore[attr-defined]
 
 
-def test_a_device_that_always_sends_it_fills_no_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_repeated_parse_errors_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         for number in range(500):
@@ -107,10 +108,10 @@ def test_a_device_that_always_sends_it_fills_no_log(caplog: pytest.LogCaptureFix
 
     with caplog.at_level(logging.ERROR):
         driven(SITE, script)
-    assert len([one for one in caplog.records if "cannot be understood" in one.message]) == 10
+    assert len([record for record in caplog.records if "cannot parse frame" in record.message]) == 10
 
 
-def test_a_fragment_beyond_the_size_that_all_have_to_take_is_taken() -> None:
+def test_fragment_larger_than_the_mandatory_size_is_accepted() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         points, count = (2,) * 200, 200
@@ -123,7 +124,7 @@ def test_a_fragment_beyond_the_size_that_all_have_to_take_is_taken() -> None:
     driven(SITE, script)
 
 
-def test_an_unsolicited_response_without_a_whole_header_is_confirmed_and_told(
+def test_unsolicited_response_with_truncated_header_is_confirmed_and_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -139,20 +140,21 @@ def test_an_unsolicited_response_without_a_whole_header_is_confirmed_and_told(
 
     with caplog.at_level(logging.ERROR):
         driven(SITE, script)
-    assert "cannot be understood" in caplog.text
+    assert "cannot parse frame" in caplog.text
 
 
-def test_an_octet_too_many_behind_each_answer_makes_no_station_unusable(
+def test_trailing_octet_in_every_response_is_tolerated(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """To what is answered by indications alone, and to a control."""
+    """This includes responses that carry only indications, and responses to controls."""
 
     class Chatty(Outstation):
         def __init__(self) -> None:
             super().__init__()
-            answer = self.session.to_send
-            self.session.to_send = lambda now_ns: [  # type: ignore[method-assign]  # for this test
-                one if one[1] != Function.RESPONSE else one + b"\0" for one in answer(now_ns)
+            to_send = self.session.to_send
+            self.session.to_send = lambda now_ns: [  # type: ignore[method-assign]  # test stub
+                fragment if fragment[1] != Function.RESPONSE else fragment + b"\0"
+                for fragment in to_send(now_ns)
             ]
 
     async def script(rig: Rig) -> None:
@@ -168,29 +170,29 @@ def test_an_octet_too_many_behind_each_answer_makes_no_station_unusable(
         driven(SITE, script, far=lambda: Far(Chatty()))
 
 
-def test_a_flood_costs_no_memory_and_stops_no_command() -> None:
+def test_flood_uses_bounded_memory_and_does_not_block_commands() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.commits = False
         for number in range(5000):
             say(rig, unsolicited(number % 16, float(number)))
         await asyncio.sleep(1)
-        assert len(rig.shown.batches) <= 3  # one waits for the disk; the others were never confirmed
+        assert len(rig.shown.batches) <= 3  # one awaits its commit; the rest were never confirmed
         assert (await rig.command("lamp", True)).outcome is Outcome.SENT
 
     driven(SITE, script)
 
 
 @reaches("drivers.dnp3.journal_writer.HELD_MAX")
-def test_what_finds_no_room_while_storage_is_blocked_is_asked_for_again() -> None:
+def test_overflow_while_storage_is_blocked_triggers_an_integrity_poll() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.blocked = True
-        for number in range(600):  # that want no confirmation, so that nothing holds them back
+        for number in range(600):  # no confirmation requested, so there is no flow control
             say(rig, unsolicited(number % 16, float(number))._replace(confirm=False))
         await asyncio.sleep(1)
-        (held,) = [one for one in rig.driver.levels() if one.bound is HELD]
-        assert (held.depth, held.limit, held.lost) == (HELD_MAX, HELD_MAX, 600 - HELD_MAX)
+        (buffered,) = [level for level in rig.driver.levels() if level.bound is HELD]
+        assert (buffered.depth, buffered.limit, buffered.lost) == (HELD_MAX, HELD_MAX, 600 - HELD_MAX)
         rig.station.plant.points[30][1][2] = 42.0
         rig.shown.blocked = False
         await asyncio.sleep(1)
@@ -200,12 +202,12 @@ def test_what_finds_no_room_while_storage_is_blocked_is_asked_for_again() -> Non
     driven(SITE, script)
 
 
-def test_an_answer_out_of_sequence_or_of_somebody_else_is_none() -> None:
+def test_unrequested_or_foreign_response_is_ignored() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         static = codec.encode_one(codec.ranged(30, 5, 2, (ONLINE,), (9.0,)))
         for sequence in range(16):
-            say(rig, Fragment(Function.RESPONSE, sequence, static))  # nobody asked
+            say(rig, Fragment(Function.RESPONSE, sequence, static))  # no request is in flight
         frame = data_frame(from_master=False, destination=1, source=11, segment=b"\xc0\xc0\x81\0\0" + static)
         rig.far.network.wire.feed(frame)
         await asyncio.sleep(1)
@@ -216,7 +218,7 @@ def test_an_answer_out_of_sequence_or_of_somebody_else_is_none() -> None:
     driven(SITE, script)
 
 
-def test_whatever_else_than_dnp3_ends_the_connection() -> None:
+def test_non_dnp3_data_closes_the_connection() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.network.wire.feed(b"HTTP/1.1 400 Bad Request\r\n" * 3000)
@@ -228,7 +230,7 @@ def test_whatever_else_than_dnp3_ends_the_connection() -> None:
     driven(SITE, script)
 
 
-def test_an_outstation_that_restarts_in_the_middle_of_a_poll_is_started_up_anew() -> None:
+def test_outstation_restart_during_a_poll_repeats_the_startup() -> None:
     station = Outstation(fragment_size=300)
 
     async def script(rig: Rig) -> None:
@@ -250,12 +252,13 @@ def test_an_outstation_that_restarts_in_the_middle_of_a_poll_is_started_up_anew(
     driven(SITE, script, far=lambda: Far(station))
 
 
-def test_an_outstation_that_refuses_everything_is_asked_no_more_than_it_should_be() -> None:
+def test_outstation_that_rejects_everything_is_not_flooded() -> None:
     async def script(rig: Rig) -> None:
         refusing = rig.station
-        refusing.plant.read = lambda *_args: Indications.PARAMETER_ERROR  # type: ignore[method-assign]  # for this test
+        # for this test
+        refusing.plant.read = lambda *_args: Indications.PARAMETER_ERROR  # type: ignore[method-assign]
         await asyncio.sleep(600)
-        assert "integrity poll: refused with PARAMETER_ERROR" in rig.driver.devices["rtu"].reason
+        assert "integrity poll: rejected with PARAMETER_ERROR" in rig.driver.devices["rtu"].reason
         assert rig.driver.devices["rtu"].state == "degraded"
         assert refusing.session.counters.requests < 40
 

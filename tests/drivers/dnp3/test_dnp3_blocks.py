@@ -1,4 +1,4 @@
-"""What a batch says of points together is what each of them says by itself."""
+"""Converting a batch block by block gives the same result as converting each point separately."""
 
 from __future__ import annotations
 
@@ -44,8 +44,8 @@ def batches(draw: st.DrawFn) -> Batch:
     values: list[Value] = [draw(VALUES[LAYOUT.points[column].type]) for column in chosen]
     count = len(values)
 
-    def column_of(one: st.SearchStrategy[int]) -> st.SearchStrategy[int | tuple[int, ...]]:
-        return one | st.lists(one, min_size=count, max_size=count).map(tuple)
+    def column_of(strategy: st.SearchStrategy[int]) -> st.SearchStrategy[int | tuple[int, ...]]:
+        return strategy | st.lists(strategy, min_size=count, max_size=count).map(tuple)
 
     return Batch(
         layout=LAYOUT, values=tuple(values), received_ns=0, columns=columns,
@@ -54,33 +54,33 @@ def batches(draw: st.DrawFn) -> Batch:
 
 
 @given(batches(), st.sampled_from((1.0, 0.1)), st.booleans())
-def test_points_together_say_what_each_says(batch: Batch, scale: float, has_native: bool) -> None:
+def test_block_conversion_matches_per_point_conversion(batch: Batch, scale: float, has_native: bool) -> None:
     by_column = {column: (shown(column, scale, has_native=has_native),) for column in range(len(KEYS))}
     columns = range(len(KEYS)) if batch.columns is None else batch.columns
-    found = []
+    converted = []
     for block in blocks_of(by_column, columns, class_of=lambda _: 1, deadband_of=lambda _: 0.0):
         flags, values = block.said(batch)
-        found += zip(block.points, flags, values, strict=True)
+        converted += zip(block.points, flags, values, strict=True)
     quality = batch.quality_column()
     native = batch.native if isinstance(batch.native, tuple) else (batch.native,) * len(batch.values)
-    assert found == [
+    assert converted == [
         (100 + column, *by_column[column][0].said(batch.values[row], quality[row], native[row]))
         for row, column in enumerate(columns)
     ]
 
 
-def test_a_counter_below_zero_is_no_value() -> None:
+def test_negative_counter_is_reported_offline() -> None:
     counter = shown(KEYS.index("ctr"), 1.0, has_native=False)
     assert counter.said(-1, q.GOOD, None) == (0, 0), "not ONLINE, and never 4294967295"
 
 
-def test_a_counter_in_steps_of_its_own_loses_none() -> None:
+def test_scaled_counter_loses_no_count_to_rounding() -> None:
     flags, steps = shown(KEYS.index("ctr"), 1.1, has_native=False).said(33, q.GOOD, None)
     assert steps < 30, "33 / 1.1 is 29.999999999999996"
     assert [*static_objects(20, 1, 0, [flags], [steps], [0]).column("value")] == [30]
 
 
-def test_a_text_that_is_too_long_ends_with_a_whole_character() -> None:
+def test_long_string_is_truncated_at_a_character_boundary() -> None:
     text = shown(KEYS.index("os"), 1.0, has_native=False)
     assert text.said("ü" * 200, q.GOOD, None)[1].decode() == "ü" * 127
     assert text.said("", q.GOOD, None)[1] == b"\0", "there is no empty one"

@@ -1,4 +1,4 @@
-"""FREEZE_CLEAR: what masters are told of a counter begins anew, the device's own counter does not."""
+"""FREEZE_CLEAR resets the counter value reported to masters, but not the device's own counter."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ EXPOSED = COUNTERS % ", clear: accept"
 
 
 async def read(centre: Centre, group: int) -> tuple[int, int]:
-    """Flags and value of the first counter now, or as it was frozen."""
+    """Return the flags and value of the first counter: current (group 20) or frozen (group 21)."""
     centre.told.clear()
     await centre.ask(requests.read(codec.span(group, 0, 0)))
-    (one,) = [one for one in centre.told if one.group == group]
-    return one.fields[0], one.fields[1]
+    (value,) = [item for item in centre.told if item.group == group]
+    return value.fields[0], value.fields[1]
 
 
-def test_what_was_counted_is_frozen_and_counted_from_zero_for_every_master(tmp_path: Path) -> None:
+def test_freeze_clear_resets_the_counter_for_every_master(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         other = Centre(site, "10.0.0.6", local=2)
         await other.start()
@@ -50,8 +50,8 @@ def test_what_was_counted_is_frozen_and_counted_from_zero_for_every_master(tmp_p
         centre.told.clear()
         other.told.clear()
         await centre.rest(10)
-        for one in (centre, other):
-            counts = one.events_of(22, 0)[1:]
+        for master in (centre, other):
+            counts = master.events_of(22, 0)[1:]
             assert counts == list(range(counts[0], counts[0] + len(counts)))
             assert counts[0] <= 2
         _flags, now = await read(centre, 20)
@@ -59,10 +59,10 @@ def test_what_was_counted_is_frozen_and_counted_from_zero_for_every_master(tmp_p
         reading = site.gateway.hub.image.find("d1", "count")
         assert reading is not None
         assert reading.value == now + frozen, "the device's counter is as it was"
-        again = Fragment(Function.FREEZE_CLEAR, 5, codec.encode([codec.everything(20)]))
-        centre.say(frame(again))
+        request = Fragment(Function.FREEZE_CLEAR, 5, codec.encode([codec.everything(20)]))
+        centre.say(frame(request))
         await centre.rest(3)
-        centre.say(frame(again))  # its answer did not arrive
+        centre.say(frame(request))  # retry, as if the response was lost
         await centre.rest(0.5)
         _flags, frozen = await read(centre, 21)
         assert frozen >= now, "answered, and not done again"
@@ -70,7 +70,7 @@ def test_what_was_counted_is_frozen_and_counted_from_zero_for_every_master(tmp_p
     served(tmp_path, work, "masters: {main: 1, backup: 2}", exposed=EXPOSED)
 
 
-def test_a_restart_neither_forgets_the_clear_nor_what_was_frozen(tmp_path: Path) -> None:
+def test_clear_and_frozen_value_survive_a_restart(tmp_path: Path) -> None:
     site = OutstationSite(tmp_path, exposed=EXPOSED)
 
     async def before() -> tuple[int, int]:
@@ -96,7 +96,7 @@ def test_a_restart_neither_forgets_the_clear_nor_what_was_frozen(tmp_path: Path)
     assert counted <= counted_after < counted + 10
 
 
-def test_a_clear_that_is_not_known_any_more_is_no_silent_jump(
+def test_lost_clear_state_is_flagged_as_discontinuity(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     site = OutstationSite(tmp_path, exposed=EXPOSED)
@@ -109,7 +109,7 @@ def test_a_clear_that_is_not_known_any_more_is_no_silent_jump(
             if is_first:
                 await centre.ask(requests.freeze(clear=True))
                 await centre.rest(2)
-            return [one.fields[:2] for one in centre.told if (one.group, one.index) == (22, 0)]
+            return [item.fields[:2] for item in centre.told if (item.group, item.index) == (22, 0)]
 
     assert run(serve(is_first=True))[-1][1] < 5
     file = site.state / FILE
@@ -119,10 +119,10 @@ def test_a_clear_that_is_not_known_any_more_is_no_silent_jump(
     assert flags == Flag.ONLINE | Flag.DISCONTINUITY
     assert count > 20
     assert others[-1][0] == Flag.ONLINE
-    assert "counters that masters cleared show what devices say again" in caplog.text
+    assert "cannot read the saved counter resets" in caplog.text
 
 
-def test_a_device_that_begins_anew_is_told_as_such_and_its_count_is_not_made_up(tmp_path: Path) -> None:
+def test_device_counter_reset_is_flagged_as_discontinuity(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         await centre.rest(20)
         await centre.ask(requests.freeze(clear=True))
@@ -131,9 +131,9 @@ def test_a_device_that_begins_anew_is_told_as_such_and_its_count_is_not_made_up(
         await centre.rest(3)
         site.plant.counts[1] = 0
         await centre.rest(10)
-        events = [one.fields[:2] for one in centre.told if (one.group, one.index) == (22, 0)]
+        events = [item.fields[:2] for item in centre.told if (item.group, item.index) == (22, 0)]
         falls = [after for before, after in pairwise(events) if after[1] < before[1]]
-        assert falls == [one for one in events if one[0] & Flag.DISCONTINUITY]
+        assert falls == [event for event in events if event[0] & Flag.DISCONTINUITY]
         assert len(falls) == 1
         assert (await read(centre, 20))[1] == pytest.approx(site.plant.counts[1], abs=1)
         await centre.ask(requests.freeze(clear=True))
@@ -156,7 +156,7 @@ def test_all_counters_are_cleared_or_none(tmp_path: Path) -> None:
     served(tmp_path, work, exposed=COUNTERS % "")
 
 
-def test_what_cannot_be_kept_is_not_cleared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_clear_is_rejected_if_it_cannot_be_persisted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         def write(_self: WholeFile, _body: bytes) -> None:
             raise StorageError("the disk is full")

@@ -1,4 +1,6 @@
-"""Controls through the driver: every way, every status, selections, read-backs, and what nobody answered."""
+"""Tests for controls through the driver: all modes and statuses, selections, read-backs and missing
+responses.
+"""
 
 from __future__ import annotations
 
@@ -18,17 +20,17 @@ from tests.drivers.iec104.plant import command
 
 
 def crobs(rig: Rig) -> list[tuple[str, tuple[int, ...], list[int]]]:
-    """What each control was: function, points, and the fields of the first."""
-    found = []
-    for one in rig.station.asked:
-        (objects,) = one.objects
-        found.append(
-            (Function(one.function).name, tuple(objects.indexes), [c[0] for c in objects.columns[:-1]])
+    """Return the function, the point indexes and the first point's fields for each control received."""
+    controls = []
+    for request in rig.station.asked:
+        (objects,) = request.objects
+        controls.append(
+            (Function(request.function).name, tuple(objects.indexes), [c[0] for c in objects.columns[:-1]])
         )
-    return found
+    return controls
 
 
-def test_select_before_operate_with_all_that_was_configured() -> None:
+def test_select_before_operate_uses_all_configured_fields() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         result = await rig.command("trip", True)
@@ -48,18 +50,18 @@ def test_direct_operate_of_relays_and_of_analog_outputs_in_every_size() -> None:
         assert (await rig.command("lamp", False)).outcome is Outcome.SENT
         assert (await rig.command("level", 12.1)).outcome is Outcome.SENT
         assert (await rig.command("count", -5)).outcome is Outcome.SENT
-        variations = [one.objects[0].variation for one in rig.station.asked]
+        variations = [request.objects[0].variation for request in rig.station.asked]
         assert rig.station.names() == ["DIRECT_OPERATE", "DIRECT_OPERATE", "SELECT", "OPERATE"]
         assert variations == [1, 3, 2, 2]
 
     driven(SITE, script)
 
 
-@pytest.mark.parametrize("status", [one for one in Status if one is not Status.SUCCESS])
-def test_every_refusal_has_its_reason(status: Status) -> None:
+@pytest.mark.parametrize("status", [status for status in Status if status is not Status.SUCCESS])
+def test_every_error_status_gives_an_outcome_and_reason(status: Status) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.judge = lambda _asked: status
+        rig.station.judge = lambda _request: status
         result = await rig.command("lamp", True)
         assert result.outcome is REFUSALS[status][0]
         assert status.name in result.reason
@@ -70,7 +72,7 @@ def test_every_refusal_has_its_reason(status: Status) -> None:
     driven(SITE, script)
 
 
-def test_what_cannot_be_written_is_refused_before_anything_is_sent() -> None:
+def test_invalid_value_is_rejected_before_sending() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         for tag, value in (
@@ -85,46 +87,46 @@ def test_what_cannot_be_written_is_refused_before_anything_is_sent() -> None:
     driven(SITE, script)
 
 
-def test_a_request_that_is_refused_as_a_whole_changed_nothing() -> None:
+def test_error_indication_rejects_control_and_wrong_echo_is_unknown() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.answers = lambda _asked: ([], Indications.PARAMETER_ERROR)
+        rig.station.answers = lambda _request: ([], Indications.PARAMETER_ERROR)
         result = await rig.command("lamp", True)
         assert (result.outcome, "PARAMETER_ERROR" in result.reason) == (Outcome.REJECTED, True)
-        rig.station.answers = lambda asked: (asked.objects * 2, Indications(0))
-        assert (await rig.command("lamp", True)).outcome is Outcome.UNKNOWN  # that is no echo
+        rig.station.answers = lambda request: (request.objects * 2, Indications(0))
+        assert (await rig.command("lamp", True)).outcome is Outcome.UNKNOWN  # not a valid echo
 
     driven(SITE, script)
 
 
-def test_without_an_answer_nobody_knows() -> None:
+def test_control_without_response_has_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.answers = lambda _asked: None
+        rig.station.answers = lambda _request: None
         result = await rig.command("lamp", True)
         assert (result.outcome, "no response" in result.reason) == (Outcome.UNKNOWN, True)
-        assert rig.station.names() == ["DIRECT_OPERATE"]  # and it is not sent again
+        assert rig.station.names() == ["DIRECT_OPERATE"]  # no retry
         result = await rig.command("trip", True)
-        assert result.outcome is Outcome.REJECTED  # only a selection: nothing was changed
+        assert result.outcome is Outcome.REJECTED  # only the SELECT was sent, so nothing changed
 
     driven(SITE, script)
 
 
-def test_one_that_has_no_answer_says_so() -> None:
+def test_no_ack_control_has_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         result = await rig.command("horn", True)
-        assert (result.outcome, "nobody says" in result.reason) == (Outcome.UNKNOWN, True)
+        assert (result.outcome, "without acknowledgement" in result.reason) == (Outcome.UNKNOWN, True)
         await asyncio.sleep(0.1)
         assert rig.station.names() == ["DIRECT_OPERATE_NO_ACK"]
 
     driven(SITE, script)
 
 
-def test_a_command_whose_turn_does_not_come_is_not_sent() -> None:
+def test_command_that_expires_in_the_queue_is_not_sent() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.answers = lambda _asked: None
+        rig.station.answers = lambda _request: None
         first = asyncio.ensure_future(rig.command("lamp", True))
         await asyncio.sleep(0.1)
         late = await rig.command("lamp", False, within_s=2)
@@ -136,66 +138,66 @@ def test_a_command_whose_turn_does_not_come_is_not_sent() -> None:
     driven(SITE, script)
 
 
-def test_the_read_back_of_another_point_proves_it() -> None:
+def test_command_is_verified_by_reading_back_another_point() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        asking = asyncio.ensure_future(rig.command("shown", True))
+        pending = asyncio.ensure_future(rig.command("shown", True))
         await asyncio.sleep(0.5)
-        rig.station.plant.points[3][0][1] = ONLINE | 0x80  # no event: it is read
-        result = await asking
+        rig.station.plant.points[3][0][1] = ONLINE | 0x80  # no event, so the driver must read it
+        result = await pending
         assert (result.outcome, result.value) == (Outcome.VERIFIED, 2)
         result = await rig.command("shown", False)
-        assert (result.outcome, "did not show 1" in result.reason) == (Outcome.UNKNOWN, True)
+        assert (result.outcome, "1 was not read back" in result.reason) == (Outcome.UNKNOWN, True)
         rig.station.plant.points[40][1][3] = 0.1
         assert (await rig.command("exact", 0.1)).outcome is Outcome.VERIFIED
 
     driven(SITE, script)
 
 
-def test_commands_go_out_in_their_order_and_before_polls() -> None:
+def test_commands_are_sent_in_order_and_before_polls() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.delay_s = 0.5
-        asking = [asyncio.ensure_future(rig.command("level", value)) for value in range(8)]
+        pending = [asyncio.ensure_future(rig.command("level", value)) for value in range(8)]
         await asyncio.sleep(5.5)  # a poll is due meanwhile
         reads = rig.station.plant.reads
-        assert [(await one).outcome for one in asking] == [Outcome.SENT] * 8
-        assert [one.objects[0].columns[0][0] for one in rig.station.asked] == list(range(8))
+        assert [(await task).outcome for task in pending] == [Outcome.SENT] * 8
+        assert [request.objects[0].columns[0][0] for request in rig.station.asked] == list(range(8))
         assert rig.station.plant.reads == reads
 
     driven(SITE, script)
 
 
 @reaches("drivers.dnp3.command.COMMANDS_MAX")
-def test_one_more_than_there_may_be_is_refused() -> None:
+def test_command_beyond_the_queue_limit_is_rejected() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.delay_s = 0.1
         results = await asyncio.gather(*(rig.command("level", value) for value in range(COMMANDS_MAX + 1)))
-        assert [one.outcome for one in results] == [Outcome.SENT] * COMMANDS_MAX + [Outcome.REJECTED]
-        (commands,) = [one for one in rig.driver.levels() if one.bound is COMMANDS]
+        assert [result.outcome for result in results] == [Outcome.SENT] * COMMANDS_MAX + [Outcome.REJECTED]
+        (commands,) = [level for level in rig.driver.levels() if level.bound is COMMANDS]
         assert (commands.depth, commands.limit, commands.lost) == (0, COMMANDS_MAX, 1)
 
     driven(SITE, script)
 
 
-def test_two_commands_may_show_on_the_same_point() -> None:
+def test_two_commands_can_share_a_read_back_point() -> None:
     text = SITE + '      other: {at: "bo:7", write: {verify: readback, shown_by: breaker, within: 3s}}\n'
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        asking = [asyncio.ensure_future(rig.command(tag, True)) for tag in ("shown", "other")]
+        pending = [asyncio.ensure_future(rig.command(tag, True)) for tag in ("shown", "other")]
         await asyncio.sleep(0.5)
         rig.station.plant.points[3][0][1] = ONLINE | 0x80
-        assert {(await one).outcome for one in asking} == {Outcome.VERIFIED}
+        assert {(await task).outcome for task in pending} == {Outcome.VERIFIED}
 
     driven(text, script)
 
 
-# --- selections of others: a control centre's SELECT is confirmed only after this one -----------------------
+# Forwarded selections: a control centre's SELECT is confirmed only after the outstation's
 
 
-def test_a_selection_made_before_is_operated_without_another() -> None:
+def test_existing_selection_is_operated_without_a_second_select() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         selected = await rig.driver.select(command("trip", True, name="s"))
@@ -203,48 +205,51 @@ def test_a_selection_made_before_is_operated_without_another() -> None:
         await asyncio.sleep(2)
         assert (await rig.command("trip", True, selection="s")).outcome is Outcome.SENT
         assert rig.station.names() == ["SELECT", "OPERATE"]
-        again = await rig.command("trip", True, selection="s")
-        assert (again.outcome, "no such selection" in again.reason) == (Outcome.REJECTED, True)
+        repeated = await rig.command("trip", True, selection="s")
+        assert (repeated.outcome, "no longer has this selection" in repeated.reason) == (
+            Outcome.REJECTED,
+            True,
+        )
 
     driven(SITE, script)
 
 
-def test_a_selection_is_refused_as_the_outstation_refuses_it() -> None:
+def test_selection_rejected_by_outstation_is_rejected() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.judge = lambda _asked: Status.LOCAL
-        refused = await rig.driver.select(command("trip", True, name="s"))
-        assert (refused.outcome, "local control" in refused.reason) == (Outcome.REJECTED, True)
+        rig.station.judge = lambda _request: Status.LOCAL
+        rejected = await rig.driver.select(command("trip", True, name="s"))
+        assert (rejected.outcome, "local control" in rejected.reason) == (Outcome.REJECTED, True)
         direct = await rig.driver.select(command("lamp", True, name="d"))
-        assert direct.outcome is Outcome.ACCEPTED  # it has none
+        assert direct.outcome is Outcome.ACCEPTED  # direct mode needs no SELECT
 
     driven(SITE, script)
 
 
-def test_a_selection_that_is_cancelled_or_too_old_operates_nothing() -> None:
+def test_cancelled_or_expired_selection_is_not_operated() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         await rig.driver.select(command("trip", True, name="s"))
         await rig.driver.cancel("s")
-        assert (await rig.command("lamp", True)).outcome is Outcome.SENT  # at once
+        assert (await rig.command("lamp", True)).outcome is Outcome.SENT  # not delayed
         assert (await rig.command("trip", True, selection="s")).outcome is Outcome.REJECTED
         await rig.driver.select(command("trip", True, name="t"))
         await asyncio.sleep(20)
         late = await rig.command("trip", True, selection="t")
-        assert (late.outcome, "selected" in late.reason) == (Outcome.REJECTED, True)
+        assert (late.outcome, "selection is no longer active" in late.reason) == (Outcome.REJECTED, True)
         assert "OPERATE" not in rig.station.names()
 
     driven(SITE, script)
 
 
-def test_commands_end_with_their_link() -> None:
+def test_connection_loss_ends_command_with_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.answers = lambda _asked: None
-        asking = asyncio.ensure_future(rig.command("lamp", True))
+        rig.station.answers = lambda _request: None
+        pending = asyncio.ensure_future(rig.command("lamp", True))
         await asyncio.sleep(0.1)
         rig.far.cut()
-        result = await asking
-        assert (result.outcome, "link was lost" in result.reason) == (Outcome.UNKNOWN, True)
+        result = await pending
+        assert (result.outcome, "connection lost" in result.reason) == (Outcome.UNKNOWN, True)
 
     driven(SITE, script, far=lambda: Far(Outstation()))

@@ -1,4 +1,4 @@
-"""Connections that end or go mute: which of them say something about the outstation."""
+"""Tests for connections that close or stop responding, and whether that marks the outstation offline."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ devices:
         (10, ", poll: {class1: 20s}"),
     ],
 )
-def test_an_outstation_that_closes_idle_connections_is_good(idle_s: float, keys: str) -> None:
+def test_outstation_that_closes_idle_connections_stays_good(idle_s: float, keys: str) -> None:
     async def script(rig: Rig) -> None:
         loop, network = asyncio.get_running_loop(), rig.far.network
-        heard_s = loop.time()
+        last_activity_s = loop.time()
         sent = 0
         while len(network.wires) < 20:
             await asyncio.sleep(0.1)
             if len(network.wire.sent) != sent:
-                sent, heard_s = len(network.wire.sent), loop.time()
-            elif network.wire.is_open and loop.time() - heard_s > idle_s:
+                sent, last_activity_s = len(network.wire.sent), loop.time()
+            elif network.wire.is_open and loop.time() - last_activity_s > idle_s:
                 network.wire.close_by_peer()
-                heard_s = loop.time()
+                last_activity_s = loop.time()
             assert loop.time() < 5000
         assert {text for _tag, _value, text in rig.shown.history} == {"good"}
         assert rig.driver.offline_reason("rtu") == ""
@@ -43,7 +43,7 @@ def test_an_outstation_that_closes_idle_connections_is_good(idle_s: float, keys:
     driven(SITE % keys, script)
 
 
-def test_who_hangs_up_at_once_is_not_called_without_a_pause() -> None:
+def test_reconnect_backs_off_if_peer_closes_immediately() -> None:
     async def script(rig: Rig) -> None:
         rig.far.delay_s = 0.0001
         network = rig.far.network
@@ -57,7 +57,7 @@ def test_who_hangs_up_at_once_is_not_called_without_a_pause() -> None:
     driven(SITE % "", script)
 
 
-def test_who_does_not_answer_a_rare_poll_is_asked_twice_more_at_once() -> None:
+def test_unanswered_infrequent_poll_is_retried_twice_immediately() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(590)
         rig.far.is_deaf = True
@@ -68,7 +68,7 @@ def test_who_does_not_answer_a_rare_poll_is_asked_twice_more_at_once() -> None:
 
 
 @pytest.mark.parametrize("keys", ["", ", unsolicited: [1, 2, 3]"])
-def test_a_connection_that_went_mute_is_replaced(keys: str) -> None:
+def test_unresponsive_connection_is_replaced(keys: str) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         first, rig.far.is_deaf = rig.far.network.wire, True

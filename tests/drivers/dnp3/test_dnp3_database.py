@@ -1,4 +1,4 @@
-"""What masters read of many points costs what they ask for, however many there are."""
+"""The cost of a master's read depends on the points requested, not on the total number of points."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.image import Image
 
-HEADERS = 400  # that find room in one request
+HEADERS = 400  # number of headers that fit in one request
 
 
 def data_of(points: int) -> StaticData:
-    """Counters, all of them frozen once."""
+    """Return a database of counters that have all been frozen once."""
     layout = Layout(
         device="d",
         scan="",
         points=[Point(device="d", tag=f"t{n}", type=ValueType.INT) for n in range(points)],
     )
-    shown = [
+    served = [
         ServedPoint(
             point=point, layout=layout, column=column, family=FAMILIES["ctr"], index=2 * column, variation=1,
             event_variation=5,
         )
         for column, point in enumerate(layout.points)
     ]  # fmt: skip
-    data = StaticData(shown, stale_ns={}, says={}, now_ns=lambda: 1, wall_ns=lambda: 10**18)
+    data = StaticData(served, stale_ns={}, says={}, now_ns=lambda: 1, wall_ns=lambda: 10**18)
     image = Image([layout])
     image.update(Batch(layout=layout, values=tuple(range(points)), received_ns=1, monotonic_ns=1))
     data.look = image.snapshot
@@ -45,9 +45,9 @@ def data_of(points: int) -> StaticData:
     return data
 
 
-def found(data: StaticData, one: Objects) -> list[tuple[int, int]]:
-    """Index and value of each point."""
-    blocks = data.read(one.group, one.variation, one.indexes)
+def found(data: StaticData, header: Objects) -> list[tuple[int, int]]:
+    """Read the points that a header selects and return the index and value of each."""
+    blocks = data.read(header.group, header.variation, header.indexes)
     assert isinstance(blocks, list)
     return [pair for block in blocks for pair in zip(block.indexes, block.column("value"), strict=True)]
 
@@ -61,9 +61,7 @@ def test_points_are_found_by_list_and_by_range(group: int) -> None:
 
 @pytest.mark.parametrize("group", [20, 21])
 @pytest.mark.parametrize("indexes", [(4,), range(4, 6)])
-def test_many_small_questions_do_not_look_at_every_point(
-    group: int, indexes: tuple[int, ...] | range
-) -> None:
+def test_many_small_reads_do_not_scan_every_point(group: int, indexes: tuple[int, ...] | range) -> None:
     few, many = data_of(50), data_of(10_000)
     request = [Objects(group, 1, Qualifier.INDEX_8, indexes)] * HEADERS
 
@@ -90,7 +88,7 @@ LAYOUTS = [
 
 @st.composite
 def shown_points(draw: st.DrawFn) -> list[ServedPoint]:
-    """Some of two layouts, in any order, with gaps, and told in many ways."""
+    """Generate served points from two layouts, in any order, with index gaps and varied settings."""
     columns = [(layout, column) for layout in LAYOUTS for column in range(len(layout.points))]
     chosen = draw(st.lists(st.sampled_from(columns), min_size=1, unique=True))
     indexes = draw(st.sets(st.integers(0, 20), min_size=len(chosen), max_size=len(chosen)))
@@ -106,7 +104,7 @@ def shown_points(draw: st.DrawFn) -> list[ServedPoint]:
 
 
 @given(shown_points(), st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST)), st.integers(0, 2))
-def test_all_points_say_what_they_say_one_after_the_other(
+def test_reading_all_points_matches_reading_by_list_and_range(
     shown: list[ServedPoint], quality: int, variation: int
 ) -> None:
     stale_ns = dict.fromkeys(LAYOUTS, 10)
@@ -121,18 +119,20 @@ def test_all_points_say_what_they_say_one_after_the_other(
         )  # fmt: skip
     data.look = image.snapshot
 
-    def told(group: int, variation: int, indexes: Sequence[int] | None) -> list[tuple[object, ...]]:
+    def read_rows(group: int, variation: int, indexes: Sequence[int] | None) -> list[tuple[object, ...]]:
         blocks = data.read(group, variation, indexes)
         assert isinstance(blocks, list)
         return [
-            (block.group, block.variation, index, *said)
+            (block.group, block.variation, index, *fields)
             for block in blocks
-            for index, *said in zip(block.indexes, *block.columns, strict=True)
+            for index, *fields in zip(block.indexes, *block.columns, strict=True)
         ]
 
-    groups = sorted({one.family.static for one in shown})
+    groups = sorted({point.family.static for point in shown})
     for group in groups:
-        everything = told(group, variation, None)
-        assert everything == told(group, variation, tuple([one.index for one in data.points(group, None)]))
-        assert everything == told(group, variation, range(21))
-    assert told(60, 1, None) == [row for group in groups for row in told(group, 0, None)]
+        everything = read_rows(group, variation, None)
+        assert everything == read_rows(
+            group, variation, tuple([point.index for point in data.points(group, None)])
+        )
+        assert everything == read_rows(group, variation, range(21))
+    assert read_rows(60, 1, None) == [row for group in groups for row in read_rows(group, 0, None)]

@@ -1,4 +1,4 @@
-"""Both our stations against dnp3py, a stack in Python that runs on any machine. It confirms link frames."""
+"""Test the master and the outstation against dnp3py, a pure Python stack that confirms link frames."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ MASTER, OUTSTATION = 1, 10
 
 @contextlib.asynccontextmanager
 async def their_outstation() -> AsyncIterator[tuple[Any, int, list[tuple[Any, ...]]]]:
-    """The station, its port, and what it was told to do. Point 1 is blocked."""
+    """Run a dnp3py outstation and yield it, its port and the commands it received. Point 1 is blocked."""
     from dnp3.outstation import (
         CommandResult,
         DefaultCommandHandler,
@@ -76,7 +76,7 @@ async def their_outstation() -> AsyncIterator[tuple[Any, int, list[tuple[Any, ..
 
 @pytest.mark.interop
 @pytest.mark.parametrize("confirmed", [False, True], ids=["unconfirmed", "confirmed link frames"])
-def test_our_master_with_the_outstation_of_dnp3py(confirmed: bool) -> None:
+def test_master_against_dnp3py_outstation(confirmed: bool) -> None:
     require("dnp3py")
 
     async def run() -> None:
@@ -87,23 +87,23 @@ def test_our_master_with_the_outstation_of_dnp3py(confirmed: bool) -> None:
             channel.join(session, local=MASTER, remote=OUTSTATION, now_ns=0, link=link)
             async with running(Pump(channel, reader, writer)) as pump:
                 await pump.until(lambda: session.is_connected)
-                ask = OneShotClient(session, pump).ask
-                assert not (await ask(requests.clear_restart())).refusal
+                send_request = OneShotClient(session, pump).ask
+                assert not (await send_request(requests.clear_restart())).refusal
                 station.database.update_binary_input(1, True)
                 station.database.update_analog_input(2, 12.0)
-                await ask(requests.integrity())
-                groups = {one.group for received in pump.of(Received) for one in received.objects}
+                await send_request(requests.integrity())
+                groups = {header.group for received in pump.of(Received) for header in received.objects}
                 assert {1, 2, 30, 32, 10, 40} <= groups
-                answered = await ask(requests.write_time(lambda _: time.time_ns() // 1_000_000))
-                assert not answered.refusal
-                assert not answered.indications & Indications.NEED_TIME
+                response = await send_request(requests.write_time(lambda _: time.time_ns() // 1_000_000))
+                assert not response.refusal
+                assert not response.indications & Indications.NEED_TIME
                 for index, expected in ((0, Status.SUCCESS), (1, Status.BLOCKED)):
                     latch = crob(index, Operation.LATCH_ON, on_ms=5, off_ms=7)
-                    selected = await ask(requests.select(latch))
+                    selected = await send_request(requests.select(latch))
                     assert statuses((latch,), selected.objects) == [expected]
                     if expected is Status.SUCCESS:
-                        await ask(requests.operate(latch, selection=selected.token))
-                await ask(requests.direct_operate(analog_output(2, 1.5)))
+                        await send_request(requests.operate(latch, selection=selected.token))
+                await send_request(requests.direct_operate(analog_output(2, 1.5)))
                 latch_on = (Operation.LATCH_ON, 1, 5, 7)
                 assert done == [
                     ("select", 0, *latch_on), ("operate", 0, *latch_on), ("select", 1, *latch_on),
@@ -114,18 +114,18 @@ def test_our_master_with_the_outstation_of_dnp3py(confirmed: bool) -> None:
 
 
 @pytest.mark.interop
-def test_the_master_of_dnp3py_with_our_outstation() -> None:
+def test_dnp3py_master_against_outstation() -> None:
     require("dnp3py")
     from dnp3.master import CommandBuilder, DefaultSOEHandler, Master, MasterConfig, MasterTcpRunner
 
-    heard: list[tuple[Any, ...]] = []
+    received: list[tuple[Any, ...]] = []
 
     class Handler(DefaultSOEHandler):
         def on_binary_input(self, values: list[Any], info: Any) -> None:
-            heard.extend(("binary", one.index, one.value, one.timestamp is not None) for one in values)
+            received.extend(("binary", item.index, item.value, item.timestamp is not None) for item in values)
 
         def on_analog_input(self, values: list[Any], info: Any) -> None:
-            heard.extend(("analog", one.index, one.value, one.timestamp is not None) for one in values)
+            received.extend(("analog", item.index, item.value, item.timestamp is not None) for item in values)
 
     async def run() -> None:
         plant = Plant(g1=400, g30=400, g10=3)
@@ -136,14 +136,14 @@ def test_the_master_of_dnp3py_with_our_outstation() -> None:
         ended = asyncio.Event()
         done: list[int] = []
 
-        def take(event: Event) -> None:
+        def on_event(event: Event) -> None:
             if isinstance(event, Asked):
                 done.append(event.function)
                 objects = with_statuses(event.objects, [Status.SUCCESS])
                 session.answer(event.number, time.monotonic_ns(), objects)
 
         async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            pump = Pump(channel, reader, writer, take)
+            pump = Pump(channel, reader, writer, on_event)
             connected.set_result(pump)
             await pump.run()
             await pump.close()
@@ -155,14 +155,14 @@ def test_the_master_of_dnp3py_with_our_outstation() -> None:
         async with server, MasterTcpRunner(master, host=LOOPBACK, port=port) as runner:
             pump = await connected
             fragments = await runner.integrity_poll()
-            assert len(fragments) > 1  # each confirmed
-            analogs = [one for one in heard if one[0] == "analog"]
+            assert len(fragments) > 1  # each fragment was confirmed
+            analogs = [item for item in received if item[0] == "analog"]
             assert analogs == [("analog", index, 0, False) for index in range(400)]
-            heard.clear()
+            received.clear()
             event = point_event(2, 2, 3, 0x81, time_ms=1_772_600_767_890, token="event")
             session.buffer.add(1, [event], time.monotonic_ns())
             await runner.class_poll()
-            assert heard == [("binary", 3, True, True)]
+            assert received == [("binary", 3, True, True)]
             await pump.until(lambda: pump.of(Confirmed))
             assert pump.of(Confirmed)[-1].tokens == ["event"]
             latch = CommandBuilder().latch_on(2)

@@ -1,4 +1,4 @@
-"""The master claims no more than it knows: about its link, a text, or the outcome of a control."""
+"""The master reports only what it knows for certain about its link, a string or the outcome of a control."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_link_is_up_only_once_an_outstation_sends_values() -> None:
 def test_a_failure_is_unknown_for_an_operate_and_rejected_for_a_select(status: Status) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.judge = lambda _asked: status
+        rig.station.judge = lambda _request: status
         assert (await rig.command("lamp", True)).outcome is Outcome.UNKNOWN
         assert (await rig.command("trip", True)).outcome is Outcome.REJECTED
 
@@ -43,8 +43,8 @@ def test_a_failure_is_unknown_for_an_operate_and_rejected_for_a_select(status: S
 def test_success_together_with_an_error_indication_is_unknown() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.answers = lambda asked: (
-            with_statuses(asked.objects, [Status.SUCCESS]),
+        rig.station.answers = lambda request: (
+            with_statuses(request.objects, [Status.SUCCESS]),
             Indications.PARAMETER_ERROR,
         )
         assert (await rig.command("lamp", True)).outcome is Outcome.UNKNOWN
@@ -52,7 +52,7 @@ def test_success_together_with_an_error_indication_is_unknown() -> None:
     driven(SITE, script)
 
 
-def test_a_text_that_is_not_utf8_is_bad_and_affects_no_other() -> None:
+def test_invalid_utf8_string_is_bad_and_affects_no_other_point() -> None:
     (batch,) = taken(codec.indexed(110, 2, (0, 1), (b"\xb0C", "°".encode())))
-    found = [(value, describe(quality)) for _, value, quality, _ in batch.rows()]
-    assert found == [(None, "bad/invalid"), ("°", "good")]
+    rows = [(value, describe(quality)) for _, value, quality, _ in batch.rows()]
+    assert rows == [(None, "bad/invalid"), ("°", "good")]

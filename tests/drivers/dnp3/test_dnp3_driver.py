@@ -1,4 +1,4 @@
-"""The master as a driver: what it asks, shows, confirms, and does when things go wrong."""
+"""Tests for the master driver: requests, tag values, confirmations and error handling."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def with_values() -> Far:
     return Far(station)
 
 
-def test_points_that_no_tag_has_are_named_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_unmapped_points_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
 
     async def script(rig: Rig) -> None:
@@ -53,12 +53,16 @@ def test_points_that_no_tag_has_are_named_once(caplog: pytest.LogCaptureFixture)
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
 
     driven(site(), script, far=with_values)
-    (line,) = [vars(one) for one in caplog.records if one.message == "device reports points that no tag has"]
+    (line,) = [
+        vars(record)
+        for record in caplog.records
+        if record.message == "device reports points that are not mapped to a tag"
+    ]
     assert line["device"] == "rtu"
     assert "ai:0-1, 3" in line["addresses"]
 
 
-def test_at_its_start_it_asks_for_everything_and_sets_the_clock() -> None:
+def test_startup_reads_all_points_and_sets_the_clock() -> None:
     async def script(rig: Rig) -> None:
         rig.station.session.state = Indications.NEED_TIME
         await asyncio.sleep(1)
@@ -77,7 +81,7 @@ def test_at_its_start_it_asks_for_everything_and_sets_the_clock() -> None:
     driven(site(), script, far=with_values)
 
 
-def test_events_have_their_time_flags_and_order() -> None:
+def test_events_keep_their_time_flags_and_order() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.batches.clear()
@@ -99,7 +103,7 @@ def test_events_have_their_time_flags_and_order() -> None:
     driven(site(), script)
 
 
-def test_what_anybody_commanded_is_told_with_what_became_of_it_and_stays_true() -> None:
+def test_command_events_report_their_status_and_survive_connection_loss() -> None:
     tags = """      ordered: {at: "boc:2"}
       wanted: {at: "aoc:1"}
 """
@@ -127,7 +131,7 @@ def test_what_anybody_commanded_is_told_with_what_became_of_it_and_stays_true() 
     driven(site() + tags, script)
 
 
-def test_the_time_of_an_outstation_without_the_time_is_doubted() -> None:
+def test_timestamps_of_unsynchronised_outstation_are_uncertain() -> None:
     async def script(rig: Rig) -> None:
         rig.clock.synchronised = False
         rig.station.session.state = Indications.NEED_TIME
@@ -135,7 +139,7 @@ def test_the_time_of_an_outstation_without_the_time_is_doubted() -> None:
         await asyncio.sleep(1)
         assert rig.shown.batches[0].time_quality
         await asyncio.sleep(300)
-        assert rig.station.names() == []  # never while ours is not synchronised
+        assert rig.station.names() == []  # never set the time while the gateway's clock is unsynchronised
         rig.clock.synchronised = True
         await asyncio.sleep(70)
         assert rig.station.names() == ["WRITE"]
@@ -158,10 +162,10 @@ def test_unsolicited_responses_are_enabled_last_and_need_no_poll() -> None:
     driven(site("unsolicited: [1, 2, 3]"), script)
 
 
-def test_classes_that_cannot_come_unsolicited_are_polled() -> None:
+def test_classes_are_polled_if_unsolicited_is_rejected() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        assert "refused" in rig.driver.devices["rtu"].reason
+        assert "rejected" in rig.driver.devices["rtu"].reason
         rig.station.event(7, point=2)
         await asyncio.sleep(11)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
@@ -169,7 +173,7 @@ def test_classes_that_cannot_come_unsolicited_are_polled() -> None:
     driven(site("unsolicited: [1, 2, 3]"), script, far=lambda: Far(Outstation(unsolicited=False)))
 
 
-def test_after_a_restart_everything_begins_anew() -> None:
+def test_outstation_restart_repeats_the_startup() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         assert rig.driver.devices["rtu"].scan_count == 1
@@ -177,7 +181,7 @@ def test_after_a_restart_everything_begins_anew() -> None:
         await asyncio.sleep(6)
         assert rig.driver.devices["rtu"].scan_count == 2
         assert not rig.driver.remotes["rtu"].session.indications
-        classes = [one for one in rig.station.asked if one.function == Function.ASSIGN_CLASS]
+        classes = [request for request in rig.station.asked if request.function == Function.ASSIGN_CLASS]
         assert len(classes) == 2
         assert rig.station.session.enabled == set()
 
@@ -185,7 +189,7 @@ def test_after_a_restart_everything_begins_anew() -> None:
     driven(text, script)
 
 
-def test_lost_events_are_told_and_all_values_read_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_lost_events_are_logged_and_all_values_read_again(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         for number in range(1200):
@@ -200,13 +204,13 @@ def test_lost_events_are_told_and_all_values_read_again(caplog: pytest.LogCaptur
     assert "buffer overflowed" in caplog.text
 
 
-def test_a_link_that_breaks_is_made_again_and_nothing_old_is_shown_as_fresh() -> None:
+def test_broken_connection_marks_points_bad_and_reconnects() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.network.is_listening = False
         rig.far.cut()
         await asyncio.sleep(1)
-        assert rig.shown.points["rtu/breaker"] == (True, "good")  # it may be back at once
+        assert rig.shown.points["rtu/breaker"] == (True, "good")  # grace period for a quick reconnect
         await asyncio.sleep(2)
         assert {text for _value, text in rig.shown.points.values()} == {"bad/comm-lost"}
         assert "refused" in rig.driver.offline_reason("rtu")
@@ -218,7 +222,7 @@ def test_a_link_that_breaks_is_made_again_and_nothing_old_is_shown_as_fresh() ->
     driven(site(), script, far=with_values)
 
 
-def test_an_outstation_that_falls_silent_is_gone_and_its_connection_made_anew() -> None:
+def test_unresponsive_outstation_is_demoted_and_connection_reopened() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.is_deaf = True
@@ -234,7 +238,7 @@ def test_an_outstation_that_falls_silent_is_gone_and_its_connection_made_anew() 
     driven(site(), script, far=with_values)
 
 
-def test_one_silent_outstation_does_not_hold_up_the_others() -> None:
+def test_unresponsive_outstation_does_not_delay_the_others() -> None:
     more = '  other: {link: line, remote: 11, tags: {a: {at: "ai:0"}}}\n'
 
     async def script(rig: Rig) -> None:
@@ -249,7 +253,7 @@ def test_one_silent_outstation_does_not_hold_up_the_others() -> None:
     driven(site() + more, script)
 
 
-def test_on_a_shared_line_those_that_are_gone_take_little_of_its_time() -> None:
+def test_offline_outstations_use_little_time_on_a_shared_line() -> None:
     more = "".join(
         f'  gone{number}: {{link: line, remote: {number}, tags: {{a: {{at: "ai:0"}}}}}}\n'
         for number in (11, 12, 13)
@@ -266,11 +270,11 @@ def test_on_a_shared_line_those_that_are_gone_take_little_of_its_time() -> None:
     driven(site("shared_line: true, integrity: 0s, poll: {class1: 1m}, keep_alive: 0s") + more, script)
 
 
-def test_an_outstation_whose_link_layer_is_silent_is_still_tried_again() -> None:
+def test_outstation_with_unresponsive_link_layer_is_still_retried() -> None:
     late = Outstation()
 
     async def script(rig: Rig) -> None:
-        await asyncio.sleep(1000)  # the link layer asks, too, more often than the driver
+        await asyncio.sleep(1000)  # the link layer's keep-alive is more frequent than the retries
         assert "demoted" in rig.driver.devices["late"].state
         rig.far.channel.join(late.session, local=11, remote=1, now_ns=0)
         rig.far.stations = (*rig.far.stations, late)
@@ -281,7 +285,7 @@ def test_an_outstation_whose_link_layer_is_silent_is_still_tried_again() -> None
     driven(site("keep_alive: 10s") + more, script)
 
 
-def test_an_outstation_in_trouble_says_so_in_the_status() -> None:
+def test_device_trouble_indication_appears_in_the_status() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.station.session.state = Indications.DEVICE_TROUBLE
@@ -296,7 +300,7 @@ def test_an_outstation_in_trouble_says_so_in_the_status() -> None:
 
 
 @pytest.mark.parametrize("says", [True, False])
-def test_what_an_outstation_says_of_itself_is_in_the_status(says: bool) -> None:
+def test_device_attributes_appear_in_the_status(says: bool) -> None:
     async def script(rig: Rig) -> None:
         if says:
             rig.station.plant.attributes = {252: "ACME", 250: "RTU 7", 242: "1.2", 233: 8}
@@ -308,10 +312,10 @@ def test_what_an_outstation_says_of_itself_is_in_the_status(says: bool) -> None:
     driven(site(device="identify: true"), script)
 
 
-# --- habits -------------------------------------------------------------------------------------------------
+# Periodic tasks and outstation settings
 
 
-def test_ranges_are_read_in_their_own_period_and_only_news_is_shown() -> None:
+def test_ranges_are_read_periodically_and_only_changes_reported() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.batches.clear()
@@ -319,7 +323,7 @@ def test_ranges_are_read_in_their_own_period_and_only_news_is_shown() -> None:
         assert rig.shown.batches == []
         rig.station.plant.points[30][1][2] = 1.2
         await asyncio.sleep(10)
-        rig.station.plant.points[30][1][2] = 1.6  # less than its deadband
+        rig.station.plant.points[30][1][2] = 1.6  # change is within the deadband
         await asyncio.sleep(10)
         assert rig.shown.of("voltage")[1:] == [(1.2, "good")]
         assert {batch.cause for batch in rig.shown.batches} == {Cause.CYCLIC}
@@ -328,14 +332,14 @@ def test_ranges_are_read_in_their_own_period_and_only_news_is_shown() -> None:
     driven(text, script)
 
 
-def test_counters_are_frozen_on_the_quarter_of_an_hour() -> None:
+def test_counters_are_frozen_on_the_quarter_hour() -> None:
     async def script(rig: Rig) -> None:
         rig.station.plant.points[21] = ([ONLINE] * 4, [0, 99, 0, 0], [0] * 4)
         await asyncio.sleep(1800)
-        frozen = [one for one in rig.station.asked if one.function == Function.FREEZE_CLEAR]
-        wall_ns = [one.at_ns + rig.clock.wall_ns() - rig.clock.monotonic_ns() for one in frozen]
+        frozen = [request for request in rig.station.asked if request.function == Function.FREEZE_CLEAR]
+        wall_ns = [request.at_ns + rig.clock.wall_ns() - rig.clock.monotonic_ns() for request in frozen]
         assert len(wall_ns) == 2
-        assert all(one % (900 * 10**9) < 10**9 for one in wall_ns)
+        assert all(time_ns % (900 * 10**9) < 10**9 for time_ns in wall_ns)
         assert rig.shown.points["rtu/last"] == (99, "good")
 
     text = site(device="freeze: {every: 15m, clear: true}").replace(
@@ -344,12 +348,15 @@ def test_counters_are_frozen_on_the_quarter_of_an_hour() -> None:
     driven(text, script)
 
 
-def test_deadbands_and_classes_are_told_once_as_ranges() -> None:
+def test_deadbands_and_classes_are_written_once_as_ranges() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(7300)
-        assert rig.driver.devices["rtu"].scan_count == 3  # at the start, and each hour
+        assert rig.driver.devices["rtu"].scan_count == 3  # at startup, then hourly
         assigned, written = rig.station.asked
-        assert [(one.group, list(one.indexes)) for one in assigned.objects[1:]] == [(1, [4]), (30, [2, 3])]
+        assert [(header.group, list(header.indexes)) for header in assigned.objects[1:]] == [
+            (1, [4]),
+            (30, [2, 3]),
+        ]
         (deadbands,) = written.objects
         assert (deadbands.group, deadbands.variation) == (34, 3)
         assert (tuple(deadbands.indexes), deadbands.columns) == ((2, 3), ((0.5, 2.0),))
@@ -366,7 +373,7 @@ def test_deadbands_and_classes_are_told_once_as_ranges() -> None:
 
 
 @pytest.mark.parametrize("procedure", ["lan", "serial", "plain"])
-def test_the_time_arrives_by_each_procedure(procedure: str) -> None:
+def test_clock_is_set_with_each_time_procedure(procedure: str) -> None:
     async def script(rig: Rig) -> None:
         rig.far.delay_s = 0.3
         rig.station.session.state = Indications.NEED_TIME
@@ -375,14 +382,15 @@ def test_the_time_arrives_by_each_procedure(procedure: str) -> None:
         (time_ms,) = written.objects[0].column("time")
         at_ns = written.recorded_ns or written.at_ns
         apart_ms = (at_ns + rig.clock.wall_ns() - rig.clock.monotonic_ns()) // 1_000_000 - time_ms
-        assert apart_ms == (-150 if procedure == "serial" else 0)  # half of it: here only answers take time
+        # half the delay: only responses are delayed here
+        assert apart_ms == (-150 if procedure == "serial" else 0)
         await asyncio.sleep(3600)
-        assert len([one for one in rig.station.asked if one.function == Function.WRITE]) == 2
+        assert len([request for request in rig.station.asked if request.function == Function.WRITE]) == 2
 
     driven(site(f"time_procedure: {procedure}, time_every: 1h"), script)
 
 
-# --- the disk -----------------------------------------------------------------------------------------------
+# Storage
 
 
 def test_events_are_confirmed_once_they_are_on_disk() -> None:
@@ -400,7 +408,7 @@ def test_events_are_confirmed_once_they_are_on_disk() -> None:
     driven(site(), script)
 
 
-def test_a_journal_that_does_not_follow_stops_polls_and_unsolicited_responses() -> None:
+def test_stalled_journal_stops_polls_and_unsolicited_responses() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.commits = False
@@ -414,7 +422,7 @@ def test_a_journal_that_does_not_follow_stops_polls_and_unsolicited_responses() 
             rig.far.flush()
         await asyncio.sleep(20)
         assert rig.station.plant.reads == reads
-        await asyncio.sleep(3600)  # it tries again now and then: live values may pass without a journal
+        await asyncio.sleep(3600)  # occasional retries, because live values may not need the journal
         assert 0 < rig.station.plant.reads - reads <= 3600 / 30
         assert rig.station.confirmed == []
         assert rig.station.buffer.lost == 0
@@ -428,7 +436,7 @@ def test_a_journal_that_does_not_follow_stops_polls_and_unsolicited_responses() 
     driven(site("unsolicited: [1, 2, 3]"), script)
 
 
-def test_while_storage_is_blocked_nothing_is_put_and_nothing_confirmed() -> None:
+def test_blocked_storage_defers_values_and_confirmations() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.blocked = True
@@ -450,14 +458,14 @@ def test_while_storage_is_blocked_nothing_is_put_and_nothing_confirmed() -> None
     driven(site(), script, shown=Shown())
 
 
-def test_a_link_that_opens_while_storage_is_blocked_waits_for_it() -> None:
+def test_reconnected_link_waits_for_blocked_storage() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.blocked = True
         rig.far.cut()
         await asyncio.sleep(60)
         assert rig.driver.devices["rtu"].scan_count == 1
-        assert rig.shown.points["rtu/breaker"] == (True, "good")  # nothing can be told
+        assert rig.shown.points["rtu/breaker"] == (True, "good")  # no update can be stored
         rig.shown.blocked = False
         await asyncio.sleep(1)
         assert rig.driver.devices["rtu"].scan_count == 2
@@ -466,7 +474,7 @@ def test_a_link_that_opens_while_storage_is_blocked_waits_for_it() -> None:
     driven(site(), script, far=with_values)
 
 
-def test_a_link_that_is_down_is_tried_at_once_where_somebody_wants_to_know() -> None:
+def test_read_now_reconnects_a_down_link_immediately() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.far.network.is_listening = False

@@ -1,4 +1,4 @@
-"""The master's driver in front of opendnp3's outstation, over loopback."""
+"""Test the master driver against opendnp3's outstation over loopback."""
 
 from __future__ import annotations
 
@@ -64,17 +64,20 @@ class Rig:
 async def rig(
     more: str = "", *, wire: str = "host: '127.0.0.1:PORT'", way: str = "tcp"
 ) -> AsyncIterator[Rig]:
-    """`wire`: how the gateway gets there; `way`: the same for opendnp3."""
+    """Run the driver against opendnp3.
+
+    `wire` is the gateway's transport configuration and `way` is opendnp3's.
+    """
     require("opendnp3")
-    port, shown = free_port(), Seen()
+    port, sink = free_port(), Seen()
     parts = parts_of(SITE.replace("WIRE", wire).replace("PORT", str(port)).replace("MORE", more))
     assert not parts.problems
     async with opendnp3("outstation", port, way) as peer:
-        driver = make_driver(parts, sink=shown, clock=Trusted())
+        driver = make_driver(parts, sink=sink, clock=Trusted())
         running = asyncio.create_task(driver.run())
         try:
-            await shown.until(lambda: shown.points.get("rtu/text", ("", "bad"))[1] == "good")
-            yield Rig(driver, peer, shown)
+            await sink.until(lambda: sink.points.get("rtu/text", ("", "bad"))[1] == "good")
+            yield Rig(driver, peer, sink)
         finally:
             running.cancel()
             await asyncio.wait([running])
@@ -91,17 +94,17 @@ CHANGED = {
 
 
 @pytest.mark.interop
-def test_it_starts_up_sets_the_clock_assigns_classes_and_polls_events() -> None:
+def test_driver_starts_up_sets_clock_assigns_classes_and_polls_events() -> None:
     async def body() -> None:
         async with rig("poll: {class1: 100ms, class2: 100ms, class3: 100ms}") as at:
             await at.peer.until(lambda: at.peer.told("time_ms") and at.peer.told("assigned"))
-            (told,) = at.peer.told("time_ms")
-            assert abs(told["time_ms"] - told["at_ms"]) < patience(1) * 1000
+            (record,) = at.peer.told("time_ms")
+            assert abs(record["time_ms"] - record["at_ms"]) < patience(1) * 1000
             (assigned,) = at.peer.told("assigned")
             assert (assigned["assigned"], assigned["start"], assigned["stop"]) == ("Class2", 2, 2)
             at.peer.order(f"set {events()}")
             await at.shown.until(lambda: at.shown.points["rtu/analog_output"][0] == 6.0)
-            texts = {name.removeprefix("rtu/"): shown for name, shown in at.shown.points.items()}
+            texts = {name.removeprefix("rtu/"): reading for name, reading in at.shown.points.items()}
             assert {name: texts[name][0] for name in CHANGED} == CHANGED
             assert {texts[name][1] for name in CHANGED} == {"uncertain/comm-lost"}  # ONLINE and COMM_LOST
             await at.peer.until(lambda: at.peer.told("confirmed")[-1]["left"] == [0, 0, 0])
@@ -111,7 +114,7 @@ def test_it_starts_up_sets_the_clock_assigns_classes_and_polls_events() -> None:
 
 
 @pytest.mark.interop
-def test_events_come_unsolicited_also_after_a_restart_and_an_overflow() -> None:
+def test_unsolicited_events_continue_after_restart_and_overflow() -> None:
     async def body() -> None:
         async with rig("unsolicited: [1, 2, 3], poll: {class1: 1h}") as at:
             remote = at.driver.devices["rtu"]
@@ -119,10 +122,10 @@ def test_events_come_unsolicited_also_after_a_restart_and_an_overflow() -> None:
             at.peer.order(f"set {events()}")
             await at.shown.until(lambda: at.shown.points["rtu/analog_output"][0] == 6.0)
             at.peer.order("restart")
-            at.peer.order(f"set analog 2 7 1 {WHEN_MS}")  # it says so with what it sends next
+            at.peer.order(f"set analog 2 7 1 {WHEN_MS}")  # the next response indicates the restart
             await at.shown.until(lambda: remote.scan_count == 2)
             await at.shown.until(lambda: at.shown.points["rtu/analog"] == (7.0, "good"))
-            many = " ".join(f"analog 2 {value} 1 {WHEN_MS}" for value in range(100))  # it keeps 40
+            many = " ".join(f"analog 2 {value} 1 {WHEN_MS}" for value in range(100))  # buffer holds 40
             at.peer.order(f"set {many}")
             await at.shown.until(lambda: remote.scan_count == 3 and at.shown.points["rtu/analog"][0] == 99.0)
             assert at.driver.remotes["rtu"].events_lost == 1
@@ -131,7 +134,7 @@ def test_events_come_unsolicited_also_after_a_restart_and_an_overflow() -> None:
 
 
 @pytest.mark.interop
-def test_outputs_are_controlled_as_configured_and_refusals_understood() -> None:
+def test_outputs_are_controlled_as_configured_and_rejections_reported() -> None:
     async def body() -> None:
         async with rig() as at:
             assert await at.write("binary_output", True) == (Outcome.SENT, "")
@@ -141,7 +144,9 @@ def test_outputs_are_controlled_as_configured_and_refusals_understood() -> None:
             assert operate == {"operate": 2, "how": "SelectBeforeOperate", **crob}
             assert await at.write("analog_output", 0.1) == (Outcome.SENT, "")
             assert await at.write("whole", -70_000) == (Outcome.SENT, "")
-            done = [(one["kind"], one["value"], one["how"]) for one in at.peer.told("operate", "kind")]
+            done = [
+                (record["kind"], record["value"], record["how"]) for record in at.peer.told("operate", "kind")
+            ]
             assert done == [
                 ("AnalogOutputDouble64", 0.1, "DirectOperate"),
                 ("AnalogOutputInt32", -70_000, "SelectBeforeOperate"),
@@ -156,9 +161,9 @@ def test_outputs_are_controlled_as_configured_and_refusals_understood() -> None:
 
 @pytest.mark.interop
 @pytest.mark.parametrize("way", ["calling", "udp", "tls", "serial"])
-def test_it_asks_and_controls_over_every_other_wire(tmp_path: Path, way: str) -> None:
-    async def body(wire: str, theirs: str) -> None:
-        async with rig("unsolicited: [1, 2, 3]", wire=wire, way=theirs) as at:
+def test_events_and_controls_work_over_every_other_transport(tmp_path: Path, way: str) -> None:
+    async def body(wire: str, peer_transport: str) -> None:
+        async with rig("unsolicited: [1, 2, 3]", wire=wire, way=peer_transport) as at:
             await at.peer.until(lambda: bool(at.peer.told("time_ms")))
             at.peer.order(f"set analog 2 7 1 {WHEN_MS}")
             await at.shown.until(lambda: at.shown.points["rtu/analog"] == (7.0, "good"))
@@ -175,8 +180,8 @@ def test_it_asks_and_controls_over_every_other_wire(tmp_path: Path, way: str) ->
         authority = Authority(tmp_path, "site")
         certificate, key = authority.issue("gateway")
         files = f"ca: {authority.file}, cert: {certificate}, key_file: {key}"
-        theirs = ",".join(map(str, (authority.file, *authority.issue("rtu"))))
-        asyncio.run(body(f"transport: tls, host: '127.0.0.1:PORT', {files}", f"tls={theirs}"))
+        peer_files = ",".join(map(str, (authority.file, *authority.issue("rtu"))))
+        asyncio.run(body(f"transport: tls, host: '127.0.0.1:PORT', {files}", f"tls={peer_files}"))
     else:
         line = Line(tmp_path, "line")
         try:

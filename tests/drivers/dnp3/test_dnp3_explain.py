@@ -1,4 +1,4 @@
-"""What `gateway explain` says of a tag of an outstation, and `gateway plan` of its link."""
+"""Tests for the output of `gateway explain` for an outstation's tag, and of `gateway plan` for its link."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ devices:
 )
 
 
-def test_objects_are_shown_on_their_way_to_a_value() -> None:
+def test_decoding_steps_from_objects_to_value_are_shown() -> None:
     data = codec.encode_one(codec.indexed(32, 5, (7, 2), (1, 0x11), (1.0, 100.5)))
     read = read_steps(PARTS, "rtu", "voltage", data)
     assert (read.value, describe(read.quality)) == (100.5, "uncertain/out-of-range+substituted")
@@ -38,21 +38,21 @@ def test_objects_are_shown_on_their_way_to_a_value() -> None:
 
 
 @pytest.mark.parametrize("data", ["", "1e", "1e 05 00 03 03 01 00 00 80 3f", "01 02 00 02 02 81"])
-def test_others_are_refused_with_what_was_expected(data: str) -> None:
+def test_other_data_is_rejected_with_the_expected_form(data: str) -> None:
     with pytest.raises(ValueError, match="expected an object header of group 30 or 32 with point 2 in it"):
         read_steps(PARTS, "rtu", "voltage", bytes.fromhex(data))
 
 
-def test_a_command_is_shown_as_the_requests_it_would_be() -> None:
+def test_command_is_shown_as_the_requests_it_would_send() -> None:
     steps = write_steps(PARTS, "rtu", "trip", True, None)
     assert [step.name for step in steps] == ["select", "operate"]
     assert steps[0].value == "c0 03 0c 01 17 01 02 03 01 64 00 00 00 64 00 00 00 00"
-    with pytest.raises(ValueError, match="cannot be written"):
+    with pytest.raises(ValueError, match="is not writable"):
         write_steps(PARTS, "rtu", "voltage", 1, None)
 
 
-def test_the_plan_says_what_is_asked_and_how_often() -> None:
+def test_plan_lists_requests_and_their_intervals() -> None:
     assert PARTS.reports() == (
         "1 outstation with 3 points; events of class 2 every 10s, class 1 unsolicited, read of ai:0-7 every "
-        "30s, class 3 when it says that events wait, all values at the start"
+        "30s, class 3 when it indicates pending events, all values at startup"
     )

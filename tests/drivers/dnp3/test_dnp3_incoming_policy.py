@@ -1,4 +1,4 @@
-"""Silent connections cannot keep an outstation away from a link with `listen`."""
+"""Idle connections cannot lock an outstation out of a link that uses `listen`."""
 
 from __future__ import annotations
 
@@ -61,9 +61,7 @@ async def running(keys: str = "") -> AsyncIterator[Site]:
 
 
 @pytest.mark.parametrize("data", [b"", b"GET / HTTP/1.0\r\n\r\n"])
-def test_a_stranger_gives_way_and_an_outstation_does_not(
-    monkeypatch: pytest.MonkeyPatch, data: bytes
-) -> None:
+def test_unknown_peer_is_evicted_but_outstation_is_not(monkeypatch: pytest.MonkeyPatch, data: bytes) -> None:
     async def run() -> None:
         async with running() as site:
             monkeypatch.setattr(incoming, "FIRST_REQUEST_NS", 0)
@@ -79,7 +77,7 @@ def test_a_stranger_gives_way_and_an_outstation_does_not(
 
 
 @reaches("gateway.aio.incoming.WAITING_MAX")
-def test_silent_handshakes_make_room_and_are_reported(tmp_path: Path) -> None:
+def test_stalled_tls_handshakes_are_evicted_and_reported(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
     (cert, key), (own_cert, own_key) = authority.issue("gateway"), authority.issue("rtu")
     context = client_context(TlsFiles(cert=own_cert, key_file=own_key, ca=authority.file))

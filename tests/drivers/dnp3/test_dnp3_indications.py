@@ -1,4 +1,6 @@
-"""What an outstation says of itself is acted on: restarts, events that wait, lost events, its clock."""
+"""The driver acts on an outstation's internal indications: restart, pending events, lost events and clock
+state.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,7 @@ def unsolicited(sequence: int, indications: Indications, objects: bytes = b"") -
 
 
 def alarm(state: int) -> bytes:
-    """An event without a time: the same octets each time."""
+    """Encode an event without a timestamp, so that its octets are identical each time."""
     return codec.encode_one(codec.indexed(2, 1, (0,), (ONLINE | state,)))
 
 
@@ -40,12 +42,12 @@ def alarm(state: int) -> bytes:
 
 
 @pytest.mark.parametrize("objects", [b"", alarm(0x80)], ids=["nothing else", "an event"])
-def test_a_restart_that_sounds_like_the_last_one_is_one(objects: bytes) -> None:
+def test_restart_identical_to_the_previous_one_is_detected(objects: bytes) -> None:
     async def script(rig: Rig) -> None:
         rtu = rig.driver.devices["rtu"]
         await asyncio.sleep(1)
         for scans in (2, 3, 4):
-            rig.station.session.restart()  # behind a device server: the connection stays
+            rig.station.session.restart()  # behind a device server, so the connection stays open
             rig.station.session.enabled.clear()
             rig.shown.history.clear()
             say(rig, unsolicited(0, Indications.DEVICE_RESTART, objects))
@@ -58,7 +60,7 @@ def test_a_restart_that_sounds_like_the_last_one_is_one(objects: bytes) -> None:
     driven(UNSOLICITED, script)
 
 
-def test_the_same_response_once_more_is_no_second_event() -> None:
+def test_duplicate_unsolicited_response_yields_one_event() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.history.clear()
@@ -71,17 +73,17 @@ def test_the_same_response_once_more_is_no_second_event() -> None:
 
 
 class Standing(Outstation):
-    """Says some things again and again, as often as `times`, whatever is done about them."""
+    """Outstation that sets the given indications in its next `times` responses, whatever the master does."""
 
-    def __init__(self, said: Indications, times: int) -> None:
+    def __init__(self, indications: Indications, times: int) -> None:
         super().__init__()
-        self.said, self.times = said, times
-        answer = self.session.to_send
+        self.said, self.times = indications, times
+        original = self.session.to_send
 
         def to_send(now_ns: int) -> list[bytes]:
-            return [self._say(one) for one in answer(now_ns)]
+            return [self._say(fragment) for fragment in original(now_ns)]
 
-        self.session.to_send = to_send  # type: ignore[method-assign]  # for these tests
+        self.session.to_send = to_send  # type: ignore[method-assign]  # test stub
 
     def _say(self, octets: bytes) -> bytes:
         if octets[1] < Function.RESPONSE or self.times <= 0:
@@ -92,9 +94,7 @@ class Standing(Outstation):
 
 
 @pytest.mark.parametrize(("times", "scans"), [(4, 2), (1 << 30, 2)], ids=["a second restart", "for ever"])
-def test_a_restart_before_the_last_one_was_seen_cleared_is_noticed_and_no_loop(
-    times: int, scans: int
-) -> None:
+def test_restart_before_previous_one_is_cleared_is_detected_without_looping(times: int, scans: int) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(300)
         assert rig.driver.devices["rtu"].scan_count == scans
@@ -103,7 +103,7 @@ def test_a_restart_before_the_last_one_was_seen_cleared_is_noticed_and_no_loop(
     driven(SITE % "", script, far=lambda: Far(Standing(Indications.DEVICE_RESTART, times)))
 
 
-def test_lost_events_that_are_told_for_ever_are_followed_by_a_full_read_each_ten_minutes() -> None:
+def test_stuck_events_lost_triggers_an_integrity_poll_every_ten_minutes() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3590)
         assert 6 <= rig.driver.devices["rtu"].scan_count <= 9
@@ -112,7 +112,7 @@ def test_lost_events_that_are_told_for_ever_are_followed_by_a_full_read_each_ten
     driven(SITE % "", script, far=lambda: Far(Standing(Indications.EVENTS_LOST, 1 << 30)))
 
 
-def test_events_that_are_lost_twice_are_followed_by_two_full_reads() -> None:
+def test_each_event_loss_triggers_an_integrity_poll() -> None:
     async def script(rig: Rig) -> None:
         rtu = rig.driver.devices["rtu"]
         await asyncio.sleep(1)
@@ -124,15 +124,15 @@ def test_events_that_are_lost_twice_are_followed_by_two_full_reads() -> None:
     driven(UNSOLICITED, script)
 
 
-# --- events that wait ---------------------------------------------------------------------------------------
+# Pending events
 
 
 @pytest.mark.parametrize("event_class", [2, 3])
-def test_events_of_other_classes_are_fetched_when_they_are_said_to_wait(event_class: int) -> None:
+def test_events_of_other_classes_are_fetched_when_indicated(event_class: int) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         rig.station.event(7, point=2, event_class=event_class)
-        rig.station.event(1, point=3, event_class=1)  # is reported, and says that the other one waits
+        rig.station.event(1, point=3, event_class=1)  # its report indicates the other pending event
         rig.far.flush()
         await asyncio.sleep(1)
         assert rig.shown.points["rtu/voltage"] == (7.0, "good")
@@ -143,7 +143,7 @@ def test_events_of_other_classes_are_fetched_when_they_are_said_to_wait(event_cl
     driven(SITE % ", unsolicited: [1]", script)
 
 
-def test_classes_that_are_neither_polled_nor_reported_are_asked_for_each_minute() -> None:
+def test_classes_neither_polled_nor_unsolicited_are_requested_every_minute() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         rig.station.event(7, point=2, event_class=3)
@@ -153,7 +153,7 @@ def test_classes_that_are_neither_polled_nor_reported_are_asked_for_each_minute(
     driven(SITE % ", unsolicited: [1]", script)
 
 
-def test_a_period_that_was_asked_for_is_kept_whatever_waits() -> None:
+def test_configured_poll_interval_is_kept_despite_pending_events() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         rig.station.event(7, point=2, event_class=3)
@@ -167,7 +167,7 @@ def test_a_period_that_was_asked_for_is_kept_whatever_waits() -> None:
     driven(SITE % ", poll: {class1: 5s, class3: 10m}", script)
 
 
-def test_events_that_should_be_reported_and_are_not_are_fetched() -> None:
+def test_pending_events_are_polled_if_unsolicited_report_is_missing() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
         rig.station.session.enabled.clear()  # another master disabled them
@@ -179,10 +179,10 @@ def test_events_that_should_be_reported_and_are_not_are_fetched() -> None:
     driven(UNSOLICITED, script)
 
 
-# --- its clock ----------------------------------------------------------------------------------------------
+# Outstation clock
 
 
-def test_events_are_doubted_by_what_their_own_response_says_of_the_clock() -> None:
+def test_event_time_quality_follows_indications_of_its_own_response() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.shown.batches.clear()
@@ -195,18 +195,20 @@ def test_events_are_doubted_by_what_their_own_response_says_of_the_clock() -> No
         ):  # fmt: skip
             say(rig, unsolicited(sequence, indications, objects))
         await asyncio.sleep(0.0005)
-        doubts = [one for batch in rig.shown.batches for one in each(batch.time_quality, len(batch.values))]
+        doubts = [
+            quality for batch in rig.shown.batches for quality in each(batch.time_quality, len(batch.values))
+        ]
         doubted = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
         assert doubts == [doubted, q.GOOD, doubted, q.GOOD], "the last one has no time of the outstation"
 
     driven(UNSOLICITED, script)
 
 
-def each(one: int | tuple[int, ...], count: int) -> tuple[int, ...]:
-    return one if isinstance(one, tuple) else (one,) * count
+def each(value: int | tuple[int, ...], count: int) -> tuple[int, ...]:
+    return value if isinstance(value, tuple) else (value,) * count
 
 
-def test_what_was_dated_before_a_restarted_outstation_had_the_time_stays_doubted() -> None:
+def test_timestamps_from_before_clock_was_set_stay_uncertain() -> None:
     async def script(rig: Rig) -> None:
         rig.station.session.state = Indications.NEED_TIME
         rig.station.session.restart()
@@ -214,7 +216,7 @@ def test_what_was_dated_before_a_restarted_outstation_had_the_time_stays_doubted
         assert not rig.station.session.state, "it has the time now"
         rig.shown.batches.clear()
         now_ms = rig.clock.wall_ns() // 1_000_000
-        rig.station.event(7, point=2, time_ms=60_000)  # a minute after 1970
+        rig.station.event(7, point=2, time_ms=60_000)  # one minute after the epoch
         rig.station.event(8, point=2, time_ms=now_ms)
         await asyncio.sleep(6)
         (batch,) = rig.shown.batches
@@ -223,7 +225,7 @@ def test_what_was_dated_before_a_restarted_outstation_had_the_time_stays_doubted
     driven(SITE % "", script)
 
 
-def test_an_outstation_without_the_usual_procedure_gets_its_time_plainly(
+def test_time_is_written_directly_if_lan_procedure_is_unsupported(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     station = Outstation(functions=frozenset({Function.WRITE}))
@@ -234,7 +236,7 @@ def test_an_outstation_without_the_usual_procedure_gets_its_time_plainly(
         unknown = octets[:1] + bytes([Function.ACTIVATE_CONFIGURATION])
         return receive(unknown if is_record else octets, now_ns, *broadcast)
 
-    station.session.receive = without_it  # type: ignore[method-assign]  # for this test
+    station.session.receive = without_it  # type: ignore[method-assign]  # test stub
 
     async def script(rig: Rig) -> None:
         station.session.state = Indications.NEED_TIME

@@ -1,4 +1,4 @@
-"""Objects of every shape to values: every variation, numbers that are none, and any octets at all."""
+"""Tests for converting objects to values: every variation, non-finite numbers and arbitrary octets."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ VARIATIONS = sorted(
 
 
 @pytest.mark.parametrize(("group", "variation"), VARIATIONS, ids=str)
-def test_every_variation_of_every_point_is_a_value(group: int, variation: int) -> None:
+def test_every_variation_of_every_point_type_yields_a_value(group: int, variation: int) -> None:
     fields = codec.fields_of(group, variation)
-    made = codec.indexed(group, variation, (2,), *[(FIELDS.get(field, 1),) for field in fields])
+    header = codec.indexed(group, variation, (2,), *[(FIELDS.get(field, 1),) for field in fields])
     if (group, variation) in BITS:
-        made = codec.ranged(group, variation, 2, (1,))
-    (batch,) = taken(*codec.decode(codec.encode_one(made), Function.RESPONSE))
+        header = codec.ranged(group, variation, 2, (1,))
+    (batch,) = taken(*codec.decode(codec.encode_one(header), Function.RESPONSE))
     ((point, value, quality, time_ns),) = batch.rows()
     family = FAMILY_OF[group]
     assert point.tag == f"{family.key}-2"
@@ -52,14 +52,14 @@ def test_every_variation_of_every_point_is_a_value(group: int, variation: int) -
 
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf"), -float("inf")])
-def test_what_is_no_number_is_no_value(number: float) -> None:
+def test_nan_and_infinity_give_bad_quality(number: float) -> None:
     read = read_values(FAMILY_OF[30], codec.ranged(30, 5, 0, (1, 1), (number, 0.1)))
     assert list(read.values) == [None, 0.1]
     assert isinstance(read.quality, list)
-    assert [describe(one) for one in read.quality] == ["bad/invalid", "good"]
+    assert [describe(quality) for quality in read.quality] == ["bad/invalid", "good"]
 
 
-def test_relative_times_count_from_the_common_time_and_have_its_doubts() -> None:
+def test_relative_times_use_the_common_time_and_its_quality() -> None:
     for variation, quality in ((1, q.GOOD), (2, q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED)):
         octets = codec.encode(
             [codec.single(51, variation, 1_000_000), codec.indexed(2, 3, (1,), (0x81,), (250,))]
@@ -68,11 +68,11 @@ def test_relative_times_count_from_the_common_time_and_have_its_doubts() -> None
         assert (batch.source_time_ns, batch.time_quality) == (1_000_250_000_000, quality)
 
 
-def test_a_whole_number_stays_one_and_times_that_are_none_are_none() -> None:
+def test_integer_tag_stays_integer_and_invalid_times_are_dropped() -> None:
     events = codec.indexed(32, 7, (9, 9), (1, 1), (2.0, 3.5), (0, (1 << 48) - 1))
     (batch,) = taken(events)
     assert batch.values == (2, 4)
-    assert [type(one) for one in batch.values] == [int, int]
+    assert [type(value) for value in batch.values] == [int, int]
     assert batch.source_time_ns is None
 
 
@@ -82,14 +82,14 @@ def test_a_whole_number_stays_one_and_times_that_are_none_are_none() -> None:
     st.integers(0, 12),
     st.sampled_from(list(Cause)),
 )
-def test_any_objects_at_all_are_values_or_nothing(
+def test_arbitrary_objects_yield_valid_values_or_nothing(
     data: bytes, group: int, variation: int, cause: Cause
 ) -> None:
     try:
-        found = codec.decode(bytes((group, variation)) + data, Function.RESPONSE)
+        headers = codec.decode(bytes((group, variation)) + data, Function.RESPONSE)
     except ObjectsError as error:
-        found = error.read
-    for batch in taken(*found, cause=cause):
+        headers = error.read
+    for batch in taken(*headers, cause=cause):
         for _point, value, quality, time_ns in batch.rows():
             assert (value is None) == q.is_bad(quality)
             assert time_ns is None or 0 < time_ns < 1 << 63

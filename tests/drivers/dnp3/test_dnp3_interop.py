@@ -1,4 +1,4 @@
-"""Both our stations against opendnp3, over loopback."""
+"""Test the master and the outstation against opendnp3 over loopback."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.drivers.dnp3.pump import OneShotClient, Peer, Pump, connect, opendnp3
 from tests.patience import patience
 from tests.peers import LOOPBACK, require
 
-POINTS, EVENTS_MAX, MASTER, OUTSTATION = 5, 40, 1, 10  # as opendnp3_peer has them; it is never imported
+POINTS, EVENTS_MAX, MASTER, OUTSTATION = 5, 40, 1, 10  # as in opendnp3_peer, which is never imported
 WHEN_MS = 1_772_600_767_890
 CONTROLS = frozenset({Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE})
 
@@ -38,12 +38,12 @@ def utc_ms(_now_ns: int) -> int:
     return time.time_ns() // 1_000_000
 
 
-# --- our master --------------------------------------------------------------------------------------------
+# The gateway as master
 
 
 @contextlib.asynccontextmanager
 async def asking(**settings: Any) -> AsyncIterator[tuple[OneShotClient, Peer]]:
-    """Our master, connected to opendnp3's outstation."""
+    """Connect the gateway's master to opendnp3's outstation."""
     require("opendnp3")
     port = free_port()
     async with opendnp3("outstation", port) as peer:
@@ -52,72 +52,72 @@ async def asking(**settings: Any) -> AsyncIterator[tuple[OneShotClient, Peer]]:
         channel = Channel()
         channel.join(session, local=MASTER, remote=OUTSTATION, now_ns=0)
         async with running(Pump(channel, reader, writer)) as pump:
-            await pump.until(lambda: pump.of(Indicated))  # opendnp3 introduces itself
+            await pump.until(lambda: pump.of(Indicated))  # opendnp3's initial null response
             yield OneShotClient(session, pump), peer
 
 
-async def ask_until(asker: OneShotClient, indication: Indications) -> None:
-    """Until the outstation says so: it got an order by another way."""
+async def ask_until(client: OneShotClient, indication: Indications) -> None:
+    """Poll until the outstation sets `indication`, because commands on stdin take effect asynchronously."""
     async with asyncio.timeout(patience(10)):
-        while not asker.session.indications & indication:
-            await asker.ask(requests.measure_delay())
+        while not client.session.indications & indication:
+            await client.ask(requests.measure_delay())
 
 
 @pytest.mark.interop
-def test_our_master_starts_up_sets_the_clock_and_reads_everything() -> None:
+def test_master_starts_up_sets_the_clock_and_reads_everything() -> None:
     async def body() -> None:
-        async with asking() as (asker, peer):
-            await asker.ask(requests.disable_unsolicited())
-            restarted = asker.pump.of(Indicated)[0].indications
+        async with asking() as (client, peer):
+            await client.ask(requests.disable_unsolicited())
+            restarted = client.pump.of(Indicated)[0].indications
             assert restarted == Indications.DEVICE_RESTART | Indications.NEED_TIME
-            await asker.ask(requests.clear_restart())
-            assert asker.session.indications == Indications.NEED_TIME
-            await asker.ask(requests.integrity())
-            static = asker.values(unsolicited=False)
+            await client.ask(requests.clear_restart())
+            assert client.session.indications == Indications.NEED_TIME
+            await client.ask(requests.integrity())
+            static = client.values(unsolicited=False)
             assert {group for group, _ in static} == {1, 3, 10, 20, 21, 30, 40, 50, 110}
             assert len(static) == 9 * POINTS
-            recorded = await asker.ask(requests.record_time())
-            await asker.ask(requests.write_recorded_time(utc_ms(0)))
-            delay = await asker.ask(requests.measure_delay())
+            recorded = await client.ask(requests.record_time())
+            await client.ask(requests.write_recorded_time(utc_ms(0)))
+            delay = await client.ask(requests.measure_delay())
             delay_ms = requests.propagation_ms(delay)
             assert delay_ms is not None
             assert 0 <= delay_ms < patience(1) * 1000
-            await asker.ask(requests.write_time(utc_ms, delay_ms))
-            assert asker.session.indications == Indications(0)
+            await client.ask(requests.write_time(utc_ms, delay_ms))
+            assert client.session.indications == Indications(0)
             assert recorded.received_ns > recorded.sent_ns
             await peer.until(lambda: len(peer.told("time_ms")) == 2)
-            for told in peer.told("time_ms"):
-                assert abs(told["time_ms"] - told["at_ms"]) < patience(1) * 1000
+            for record in peer.told("time_ms"):
+                assert abs(record["time_ms"] - record["at_ms"]) < patience(1) * 1000
 
     asyncio.run(body())
 
 
 @pytest.mark.interop
-def test_events_of_every_kind_come_unsolicited_and_by_class_with_flags_and_time() -> None:
+def test_all_event_types_arrive_unsolicited_and_polled_with_flags_and_time() -> None:
     async def body() -> None:
-        async with asking() as (asker, peer):
-            await asker.ask(requests.disable_unsolicited())
+        async with asking() as (client, peer):
+            await client.ask(requests.disable_unsolicited())
             kinds = ("binary", "double", "analog", "counter", "binary_output", "analog_output")
             order = " ".join(f"{kind} 2 {value} 5 {WHEN_MS}" for value, kind in enumerate(kinds, 1))
-            await asker.ask(requests.enable_unsolicited())
+            await client.ask(requests.enable_unsolicited())
             peer.order(f"set {order}")
-            await asker.pump.until(lambda: len(asker.values(unsolicited=True)) == 6)
-            unsolicited = asker.values(unsolicited=True)
-            assert unsolicited[2, 2] == [(0x85,)]  # these variations of opendnp3 have no time
+            await client.pump.until(lambda: len(client.values(unsolicited=True)) == 6)
+            unsolicited = client.values(unsolicited=True)
+            assert unsolicited[2, 2] == [(0x85,)]  # opendnp3's default variations have no time
             assert unsolicited[4, 2] == [(0x85,)]
             assert unsolicited[32, 2] == [(5, 3)]
             assert unsolicited[22, 2] == [(5, 4)]
             assert unsolicited[11, 2] == [(0x85,)]
             assert unsolicited[42, 2] == [(5, 6)]
             await peer.until(lambda: peer.told("confirmed")[-1]["left"] == [0, 0, 0])
-            await asker.ask(requests.disable_unsolicited())
+            await client.ask(requests.disable_unsolicited())
             peer.order(f"set {order}")
-            await ask_until(asker, Indications.CLASS_1_EVENTS)
+            await ask_until(client, Indications.CLASS_1_EVENTS)
             timed = [
                 codec.everything(group, variation) for group, variation in ((2, 2), (4, 2), (32, 7), (22, 5))
             ]
-            await asker.ask(requests.read(*timed))
-            polled = asker.values(unsolicited=False)
+            await client.ask(requests.read(*timed))
+            polled = client.values(unsolicited=False)
             assert polled[2, 2] == [(0x85, WHEN_MS)]
             assert polled[4, 2] == [(0x85, WHEN_MS)]
             assert polled[32, 2] == [(5, 3.0, WHEN_MS)]
@@ -127,49 +127,49 @@ def test_events_of_every_kind_come_unsolicited_and_by_class_with_flags_and_time(
 
 
 @pytest.mark.interop
-def test_events_stay_at_the_outstation_until_the_owner_acknowledges() -> None:
+def test_events_stay_at_outstation_until_application_acknowledges() -> None:
     async def body() -> None:
-        async with asking(acknowledgement=Acknowledgement.BY_OWNER) as (asker, peer):
-            await asker.ask(requests.enable_unsolicited())
+        async with asking(acknowledgement=Acknowledgement.BY_OWNER) as (client, peer):
+            await client.ask(requests.enable_unsolicited())
             peer.order(f"set analog 1 7 1 {WHEN_MS}")
-            await asker.pump.until(lambda: asker.values(unsolicited=True))
+            await client.pump.until(lambda: client.values(unsolicited=True))
             confirmed = len(peer.told("confirmed"))
-            await asker.pump.until(lambda: asker.session.counters.repeated)  # its timeout ran out
+            await client.pump.until(lambda: client.session.counters.repeated)  # the confirm timeout expired
             assert len(peer.told("confirmed")) == confirmed
-            (received,) = asker.pump.of(Received)
-            asker.session.acknowledge(received.number, time.monotonic_ns())
-            asker.pump.flush()
+            (received,) = client.pump.of(Received)
+            client.session.acknowledge(received.number, time.monotonic_ns())
+            client.pump.flush()
             await peer.until(lambda: len(peer.told("confirmed")) > confirmed)
-            assert len(asker.pump.of(Received)) == 1
+            assert len(client.pump.of(Received)) == 1
 
     asyncio.run(body())
 
 
 @pytest.mark.interop
-def test_controls_of_every_kind() -> None:
+def test_all_control_types_are_executed() -> None:
     async def body() -> None:
-        async with asking() as (asker, peer):
+        async with asking() as (client, peer):
             pulse = crob(2, Operation.PULSE_ON, trip_close=TripClose.TRIP, count=3, on_ms=250, off_ms=750)
-            selected = await asker.ask(requests.select(pulse), "selection")
-            operated = await asker.ask(requests.operate(pulse, selection="selection"))
-            for answered in (selected, operated):
-                assert statuses([pulse], answered.objects) == [Status.SUCCESS]
-            words = {
+            selected = await client.ask(requests.select(pulse), "selection")
+            operated = await client.ask(requests.operate(pulse, selection="selection"))
+            for response in (selected, operated):
+                assert statuses([pulse], response.objects) == [Status.SUCCESS]
+            fields = {
                 "operation": "PULSE_ON", "trip_close": "TRIP", "count": 3, "on_ms": 250, "off_ms": 750
             }  # fmt: skip
-            assert peer.told("select")[-1] == {"select": 2, **words}
-            assert peer.told("operate")[-1] == {"operate": 2, "how": "SelectBeforeOperate", **words}
+            assert peer.told("select")[-1] == {"select": 2, **fields}
+            assert peer.told("operate")[-1] == {"operate": 2, "how": "SelectBeforeOperate", **fields}
             for variation, value in ((1, -70_000), (2, -300), (3, 2.5), (4, 1e300)):
                 command = analog_output(variation, value, variation)
-                answered = await asker.ask(requests.direct_operate(command))
+                response = await client.ask(requests.direct_operate(command))
                 expected = Status.LOCAL if variation == 4 else Status.SUCCESS
-                assert statuses([command], answered.objects) == [expected]
+                assert statuses([command], response.objects) == [expected]
                 assert peer.told("operate")[-1]["value"] == value
-            refused = await asker.ask(requests.select(crob(4, Operation.LATCH_ON)))
-            assert statuses([crob(4, Operation.LATCH_ON)], refused.objects) == [Status.OUT_OF_RANGE]
+            rejected = await client.ask(requests.select(crob(4, Operation.LATCH_ON)))
+            assert statuses([crob(4, Operation.LATCH_ON)], rejected.objects) == [Status.OUT_OF_RANGE]
             before = len(peer.told("operate"))
-            asker.session.ask(requests.direct_operate_no_ack(crob(1, Operation.LATCH_OFF)), token="quiet")
-            asker.pump.flush()
+            client.session.ask(requests.direct_operate_no_ack(crob(1, Operation.LATCH_OFF)), token="quiet")
+            client.pump.flush()
             await peer.until(lambda: len(peer.told("operate")) > before)
             assert peer.told("operate")[-1]["operation"] == "LATCH_OFF"
 
@@ -179,78 +179,83 @@ def test_controls_of_every_kind() -> None:
 @pytest.mark.interop
 def test_restart_freeze_classes_and_lost_events() -> None:
     async def body() -> None:
-        async with asking() as (asker, peer):
-            await asker.ask(requests.disable_unsolicited())
-            cold, warm = [await asker.ask(one()) for one in (requests.cold_restart, requests.warm_restart)]
-            assert [one.objects[0].columns for one in (cold, warm)] == [((7,),), ((250,),)]
-            await asker.ask(requests.clear_restart())
+        async with asking() as (client, peer):
+            await client.ask(requests.disable_unsolicited())
+            cold, warm = [
+                await client.ask(make_request())
+                for make_request in (requests.cold_restart, requests.warm_restart)
+            ]
+            assert [reply.objects[0].columns for reply in (cold, warm)] == [((7,),), ((250,),)]
+            await client.ask(requests.clear_restart())
             peer.order("restart")
             peer.order(f"set counter 1 99 1 {WHEN_MS}")
             await asyncio.sleep(0)
-            assert not (await asker.ask(requests.freeze())).refusal
-            assert not (await asker.ask(requests.assign_class(3, [codec.span(30, 0, 2)]))).refusal
+            assert not (await client.ask(requests.freeze())).refusal
+            assert not (await client.ask(requests.assign_class(3, [codec.span(30, 0, 2)]))).refusal
             await peer.until(lambda: peer.told("assigned"))
             assert peer.told("assigned") == [
                 {"assigned": "Class3", "kind": "AnalogInput", "start": 0, "stop": 2}
             ]
             many = " ".join(f"analog 4 {value} 1 {WHEN_MS}" for value in range(EVENTS_MAX + 5))
             peer.order(f"set {many}")
-            await ask_until(asker, Indications.EVENTS_LOST)
-            await asker.ask(requests.events())
-            values = [value for _, value, *_ in asker.values(unsolicited=False)[32, 4]]
+            await ask_until(client, Indications.EVENTS_LOST)
+            await client.ask(requests.events())
+            values = [value for _, value, *_ in client.values(unsolicited=False)[32, 4]]
             assert values == list(range(5, EVENTS_MAX + 5))
-            await asker.ask(requests.measure_delay())
-            assert asker.session.indications == Indications.NEED_TIME | Indications.DEVICE_RESTART
+            await client.ask(requests.measure_delay())
+            assert client.session.indications == Indications.NEED_TIME | Indications.DEVICE_RESTART
 
     asyncio.run(body())
 
 
 @pytest.mark.interop
-def test_an_unknown_object_and_an_unknown_function_are_refused() -> None:
+def test_unknown_object_and_unknown_function_are_rejected() -> None:
     async def body() -> None:
-        async with asking() as (asker, _):
-            unknown = await asker.ask(requests.read(codec.everything(99)))
+        async with asking() as (client, _):
+            unknown = await client.ask(requests.read(codec.everything(99)))
             assert unknown.refusal == Indications.OBJECT_UNKNOWN
-            strange = await asker.ask(Request(function=Function.INITIALIZE_DATA))
+            strange = await client.ask(Request(function=Function.INITIALIZE_DATA))
             assert strange.refusal == Indications.NO_FUNCTION
 
     asyncio.run(body())
 
 
 @pytest.mark.interop
-def test_our_master_reads_a_file_of_opendnp3() -> None:
+def test_master_reads_a_file_from_opendnp3() -> None:
     async def body() -> None:
-        async with asking() as (asker, peer):
-            allowed = file_transfer.answer(await asker.ask(file_transfer.authenticate("me", "secret")))
+        async with asking() as (client, peer):
+            allowed = file_transfer.answer(await client.ask(file_transfer.authenticate("me", "secret")))
             assert isinstance(allowed, Credentials)
             assert allowed.key == 99
             download = Download("a.txt", key=allowed.key)
             request: Request | None = download.begin()
             while request is not None:
-                request = download.take(await asker.ask(request))
+                request = download.take(await client.ask(request))
             assert (download.status, download.data) == (FileStatus.SUCCESS, b"a file of more than one block")
             await peer.until(lambda: peer.told("closed"))
             assert peer.told("opened") == [{"opened": "a.txt", "mode": "READ", "key": 99}]
             missing = Download("b.txt")
-            assert missing.take(await asker.ask(missing.begin())) is None
+            assert missing.take(await client.ask(missing.begin())) is None
             assert missing.status is FileStatus.FILE_NOT_FOUND
-            known = file_transfer.answer(await asker.ask(file_transfer.information("a.txt")))
-            assert isinstance(known, Entry)
-            assert (known.name, known.is_directory, known.size) == ("a.txt", False, 29)
-            deleted = file_transfer.answer(await asker.ask(file_transfer.delete("a.txt")))
+            info = file_transfer.answer(await client.ask(file_transfer.information("a.txt")))
+            assert isinstance(info, Entry)
+            assert (info.name, info.is_directory, info.size) == ("a.txt", False, 29)
+            deleted = file_transfer.answer(await client.ask(file_transfer.delete("a.txt")))
             assert file_transfer.status_of(deleted) is FileStatus.PERMISSION_DENIED
 
     asyncio.run(body())
 
 
-# --- our outstation ----------------------------------------------------------------------------------------
+# The gateway as outstation
 
 
 @contextlib.asynccontextmanager
 async def serving(
-    plant: Plant, answer: Callable[[OutstationSession, Asked], None], **settings: Any
+    plant: Plant, handle_request: Callable[[OutstationSession, Asked], None], **settings: Any
 ) -> AsyncIterator[tuple[OutstationSession, Pump, Peer]]:
-    """Our outstation, and opendnp3's master that has started up with it: before, it refuses orders."""
+    """Serve an outstation and wait until opendnp3's master has started up, because it rejects commands
+    before.
+    """
     require("opendnp3")
     session = OutstationSession(plant, OutstationSettings(**settings), EventBuffer((20, 20, 20)))
     session.state = Indications.NEED_TIME
@@ -258,12 +263,12 @@ async def serving(
     channel.join(session, local=OUTSTATION, remote=MASTER, now_ns=0, link=LinkSettings(keep_alive_s=1))
     connected: asyncio.Future[Pump] = asyncio.get_running_loop().create_future()
 
-    def take(event: Event) -> None:
+    def on_event(event: Event) -> None:
         if isinstance(event, Asked) and event.wants_answer:
-            answer(session, event)
+            handle_request(session, event)
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        pump = Pump(channel, reader, writer, take)
+        pump = Pump(channel, reader, writer, on_event)
         connected.set_result(pump)
         await pump.run()
         await pump.close()
@@ -271,36 +276,36 @@ async def serving(
     server = await asyncio.start_server(accept, LOOPBACK, 0)
     async with server, opendnp3("master", server.sockets[0].getsockname()[1]) as peer:
         pump = await connected
-        await peer.until(lambda: "ENABLE_UNSOLICITED" in [one["task"] for one in peer.told("task")])
+        await peer.until(lambda: "ENABLE_UNSOLICITED" in [record["task"] for record in peer.told("task")])
         yield session, pump, peer
 
 
-def obey(session: OutstationSession, asked: Asked) -> None:
-    """Everything is done at once; point 1 refuses."""
+def obey(session: OutstationSession, request: Asked) -> None:
+    """Execute every request immediately, but reject controls for point 1."""
     now_ns = time.monotonic_ns()
-    if asked.function in CONTROLS:
-        said = Status.BLOCKED if asked.objects[0].indexes[0] == 1 else Status.SUCCESS
-        session.answer(asked.number, now_ns, with_statuses(asked.objects, [said]))
+    if request.function in CONTROLS:
+        status = Status.BLOCKED if request.objects[0].indexes[0] == 1 else Status.SUCCESS
+        session.answer(request.number, now_ns, with_statuses(request.objects, [status]))
     else:
         session.state = Indications(0)
-        session.answer(asked.number, now_ns)
+        session.answer(request.number, now_ns)
 
 
 @pytest.mark.interop
-def test_opendnp3_starts_up_with_our_outstation_and_reads_everything() -> None:
+def test_opendnp3_starts_up_with_outstation_and_reads_everything() -> None:
     async def body() -> None:
         plant = Plant(g1=10, g3=4, g10=3, g20=4, g21=1, g30=600, g40=2)
         plant.points[30][1][599] = -2.5
         plant.points[1][0][9] = 0x81
         async with serving(plant, obey) as (session, pump, peer):
-            assert {one["result"] for one in peer.told("task")} == {"SUCCESS"}
+            assert {record["result"] for record in peer.told("task")} == {"SUCCESS"}
             assert session.enabled == {1, 2, 3}
-            (written, *_) = [one for one in pump.of(Asked) if one.function == Function.WRITE]
+            (written, *_) = [event for event in pump.of(Asked) if event.function == Function.WRITE]
             assert abs(written.objects[0].columns[0][0] - utc_ms(0)) < 10_000
-            assert 0 < written.recorded_ns < written.at_ns  # opendnp3 uses the procedure for LANs
+            assert 0 < written.recorded_ns < written.at_ns  # opendnp3 uses the LAN procedure
             values = peer.told("value")
             assert len(values) == 624
-            by_index = {(one["value"], one["index"]): one["is_"] for one in values}
+            by_index = {(record["value"], record["index"]): record["is_"] for record in values}
             assert by_index["Analog", 599] == -2.5
             assert by_index["Binary", 9] is True
             assert peer.told("iin")[-1]["iin"] == [0, 0]
@@ -309,7 +314,7 @@ def test_opendnp3_starts_up_with_our_outstation_and_reads_everything() -> None:
 
 
 @pytest.mark.interop
-def test_our_events_reach_opendnp3_and_leave_the_buffer_once_it_confirmed() -> None:
+def test_events_reach_opendnp3_and_leave_buffer_once_confirmed() -> None:
     async def body() -> None:
         async with serving(Plant(g1=10, g30=10), obey) as (session, pump, peer):
             events = [
@@ -323,48 +328,48 @@ def test_our_events_reach_opendnp3_and_leave_the_buffer_once_it_confirmed() -> N
             assert not session.buffer.add(1, events, time.monotonic_ns())
             pump.flush()
             await pump.until(lambda: pump.of(Confirmed))
-            assert [token for one in pump.of(Confirmed) for token in one.tokens] == list("abcdefghijk")
+            assert [token for event in pump.of(Confirmed) for token in event.tokens] == list("abcdefghijk")
             assert session.buffer.capacity(1) == 20
             await peer.until(lambda: len(peer.told("value")) == 20 + len(events))
-            got = peer.told("value")[20:]
-            assert [(one["gv"].split(".")[1], one["index"], one["is_"]) for one in got] == [
+            received = peer.told("value")[20:]
+            assert [(record["gv"].split(".")[1], record["index"], record["is_"]) for record in received] == [
                 ("Group2Var1", 1, True), ("Group2Var2", 2, True), ("Group2Var3", 3, False),
                 ("Group4Var3", 4, 2), ("Group11Var2", 5, True), ("Group22Var5", 6, 7), ("Group23Var6", 7, 1),
                 ("Group32Var3", 8, -8), ("Group32Var8", 9, 1e300), ("Group42Var7", 1, 1.5),
                 ("Group111Var0", 2, "gauge"),
             ]  # fmt: skip
-            assert [one["time_ms"] for one in got[1:4]] == [WHEN_MS, WHEN_MS, WHEN_MS + 5]
+            assert [record["time_ms"] for record in received[1:4]] == [WHEN_MS, WHEN_MS, WHEN_MS + 5]
 
     asyncio.run(body())
 
 
 @pytest.mark.interop
-def test_controls_of_opendnp3_and_lost_events() -> None:
+def test_opendnp3_controls_and_lost_events() -> None:
     async def body() -> None:
         async with serving(Plant(g1=10, g10=3), obey) as (session, pump, peer):
             for order in ("sbo crob 0 3", "sbo crob 1 3", "direct AnalogOutputFloat32 2 2.25", "restart"):
                 peer.order(order)
             await peer.until(lambda: len(peer.told("done")) == 4)
-            assert [(one["summary"], one.get("points")) for one in peer.told("done")] == [
+            assert [(record["summary"], record.get("points")) for record in peer.told("done")] == [
                 ("SUCCESS", [[0, "SUCCESS", "SUCCESS"]]),
                 ("SUCCESS", [[1, "SELECT_FAIL", "BLOCKED"]]),
                 ("SUCCESS", [[2, "SUCCESS", "SUCCESS"]]),
                 ("FAILURE_BAD_RESPONSE", None),
             ]
-            asked = [one for one in pump.of(Asked) if one.function in CONTROLS]
+            controls = [event for event in pump.of(Asked) if event.function in CONTROLS]
             functions = [Function.SELECT, Function.OPERATE, Function.SELECT, Function.DIRECT_OPERATE]
-            assert [one.function for one in asked] == functions
-            assert asked[1].selection == asked[0].number
-            assert asked[0].objects[0].columns == ((3,), (2,), (300,), (400,), (0,))
+            assert [event.function for event in controls] == functions
+            assert controls[1].selection == controls[0].number
+            assert controls[0].objects[0].columns == ((3,), (2,), (300,), (400,), (0,))
             many = [point_event(2, 1, 1, 0x81, token=number) for number in range(25)]
-            session.enabled.clear()  # as if the master had to poll
+            session.enabled.clear()  # force the master to poll
             assert session.buffer.add(1, many, 0) == [0, 1, 2, 3, 4]
             seen = len(peer.told("iin"))
             peer.order("scan")
             await pump.until(lambda: pump.of(Confirmed))
             assert pump.of(Confirmed)[-1].tokens == list(range(5, 25))
-            # EVENTS_LOST; what was indicated before may be told only now
-            await peer.until(lambda: any(one["iin"] == [0, 8] for one in peer.told("iin")[seen:]))
+            # wait for EVENTS_LOST; earlier indications may still be printed first
+            await peer.until(lambda: any(record["iin"] == [0, 8] for record in peer.told("iin")[seen:]))
 
     asyncio.run(body())
 
@@ -377,57 +382,65 @@ def test_opendnp3_freezes_and_writes_deadbands_and_intervals() -> None:
         async with serving(Plant(g1=1, g20=1, g30=3), obey, functions=functions) as (_, pump, peer):
             for order in ("deadband 2 12.5", f"interval 4 {WHEN_MS} 15", "freeze"):
                 peer.order(order)
-            await pump.until(lambda: [one for one in pump.of(Asked) if one.function == Function.FREEZE_CLEAR])
+            await pump.until(
+                lambda: [event for event in pump.of(Asked) if event.function == Function.FREEZE_CLEAR]
+            )
             await peer.until(lambda: peer.told("done"))
             assert peer.told("done")[0]["summary"] == "SUCCESS"
-            asked = [one.objects[0] for one in pump.of(Asked)]
-            assert [(one.variation, one.indexes, one.columns) for one in asked if one.group == 34] == [
-                (3, (2,), ((12.5,),))
+            headers = [event.objects[0] for event in pump.of(Asked)]
+            assert [
+                (header.variation, header.indexes, header.columns) for header in headers if header.group == 34
+            ] == [(3, (2,), ((12.5,),))]
+            assert [header.columns for header in headers if header.variation == 4] == [
+                ((WHEN_MS,), (15,), (3,))
             ]
-            assert [one.columns for one in asked if one.variation == 4] == [((WHEN_MS,), (15,), (3,))]
-            assert asked[-1] == codec.everything(20)
+            assert headers[-1] == codec.everything(20)
 
     asyncio.run(body())
 
 
 class FileServer:
-    """What an owner of our outstation does with files: a directory with one file in it."""
+    """Minimal outstation application for file transfer, serving a directory with one file."""
 
     def __init__(self) -> None:
         self.written = b""
         self._name = ""
 
-    def answer(self, session: OutstationSession, asked: Asked) -> None:
+    def answer(self, session: OutstationSession, request: Asked) -> None:
         now_ns = time.monotonic_ns()
-        if not asked.objects or asked.objects[0].group != 70:
-            obey(session, asked)
+        if not request.objects or request.objects[0].group != 70:
+            obey(session, request)
             return
-        found = files.decode(asked.objects[0].variation, asked.objects[0].columns[0][0])
-        said = self.do(asked.function, found)
+        file_object = files.decode(request.objects[0].variation, request.objects[0].columns[0][0])
+        reply = self.do(request.function, file_object)
         session.answer(
-            asked.number, now_ns, [codec.sized(70, files.VARIATIONS[type(said)], files.encode(said))]
+            request.number, now_ns, [codec.sized(70, files.VARIATIONS[type(reply)], files.encode(reply))]
         )
 
-    def do(self, function: int, found: files.Object) -> files.Object:
+    def do(self, function: int, file_object: files.Object) -> files.Object:
         entry = Entry("log.txt", size=5, created_ms=WHEN_MS, permissions=0o777)
-        if isinstance(found, Command):
-            self._name = found.name
+        if isinstance(file_object, Command):
+            self._name = file_object.name
             return State(
-                3, 5, 1024, found.request, FileStatus.SUCCESS if found.mode else FileStatus.FILE_LOCKED
+                3,
+                5,
+                1024,
+                file_object.request,
+                FileStatus.SUCCESS if file_object.mode else FileStatus.FILE_LOCKED,
             )
-        if isinstance(found, Block) and function == Function.READ:
+        if isinstance(file_object, Block) and function == Function.READ:
             data = files.encode(entry) if self._name == "logs" else b"hello"
-            return found._replace(is_last=True, data=data)
-        if isinstance(found, Block):
-            self.written += found.data
-            return BlockState(found.handle, found.number, found.is_last, FileStatus.SUCCESS)
-        if isinstance(found, Credentials):
-            return found._replace(key=42)
-        return entry if isinstance(found, Entry) else found
+            return file_object._replace(is_last=True, data=data)
+        if isinstance(file_object, Block):
+            self.written += file_object.data
+            return BlockState(file_object.handle, file_object.number, file_object.is_last, FileStatus.SUCCESS)
+        if isinstance(file_object, Credentials):
+            return file_object._replace(key=42)
+        return entry if isinstance(file_object, Entry) else file_object
 
 
 @pytest.mark.interop
-def test_opendnp3_reads_and_writes_files_of_our_outstation() -> None:
+def test_opendnp3_reads_and_writes_files_on_the_outstation() -> None:
     async def body() -> None:
         shelf = FileServer()
         functions = frozenset(
@@ -443,8 +456,8 @@ def test_opendnp3_reads_and_writes_files_of_our_outstation() -> None:
             ):  # fmt: skip
                 peer.order(order)
             await peer.until(lambda: len(peer.told("done")) == 6)
-            done = {one["done"]: one for one in peer.told("done")}
-            assert {one["summary"] for one in done.values()} == {"SUCCESS"}
+            done = {record["done"]: record for record in peer.told("done")}
+            assert {record["summary"] for record in done.values()} == {"SUCCESS"}
             assert done["ReadFile"]["data"] == "hello"
             assert done["ReadDirectory"]["entries"] == [["log.txt", "SIMPLE_FILE", 5]]
             assert done["GetFileInfo"]["entries"] == [["log.txt", "SIMPLE_FILE", 5]]
@@ -456,7 +469,7 @@ def test_opendnp3_reads_and_writes_files_of_our_outstation() -> None:
 
 
 @pytest.mark.interop
-def test_opendnp3_reads_what_our_outstation_says_of_itself() -> None:
+def test_opendnp3_reads_device_attributes() -> None:
     async def body() -> None:
         plant = Plant(g1=1)
         plant.attributes = {
@@ -466,7 +479,7 @@ def test_opendnp3_reads_what_our_outstation_says_of_itself() -> None:
         async with serving(plant, obey) as (_, _, peer):
             peer.order("attributes")
             await peer.until(lambda: len(peer.told("attribute")) == len(plant.attributes))
-            told = {one["attribute"]: one["is_"] for one in peer.told("attribute")}
-            assert told == {**plant.attributes, 200: [1, 2]}
+            attributes = {record["attribute"]: record["is_"] for record in peer.told("attribute")}
+            assert attributes == {**plant.attributes, 200: [1, 2]}
 
     asyncio.run(body())

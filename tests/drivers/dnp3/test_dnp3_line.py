@@ -1,4 +1,6 @@
-"""A master and an outstation over a line that loses, delays and cuts, in virtual time: no event is lost."""
+"""Virtual-time simulation of a master and an outstation on a lossy, slow and unstable link: no
+event is lost.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ from tests.seeds import seeds
 pytestmark = pytest.mark.simulation
 
 MS: Final = 1_000_000
-EVENTS: Final = 120  # of one run
+EVENTS: Final = 120  # per run
 COMMANDS: Final = 12
 USER: Final = Credential((bytes(range(16)),), b"Alice")
 AUTHORITY: Final = Authority(bytes(32), b"Bay 7")
@@ -54,12 +56,11 @@ GIVE_UP_NS: Final = 3 * 3600 * 1000 * MS
 
 
 class Line:
-    """An outstation that keeps events until they are confirmed, and a master that commits them late or soon.
+    """An outstation that keeps events until confirmed, and a master that commits them after a random delay.
 
-    What goes over the wire stays in order. A frame may be lost or spoiled by noise where `is_noisy`; else the
-    wire is a byte stream in pieces. Both are cut now and then. `is_secure`: with Secure Authentication;
-    `is_wary`: and all that the outstation says is proven, too, requests bring their proof, and update keys
-    change.
+    The wire preserves order and delivers a byte stream in chunks. With `is_noisy`, frames may also be lost or
+    corrupted. The connection is cut at random. `is_secure` enables Secure Authentication. `is_wary`
+    additionally authenticates all responses, uses aggressive mode and changes update keys.
     """
 
     def __init__(self, seed: int, *, is_noisy: bool, is_secure: bool = False, is_wary: bool = False) -> None:
@@ -69,10 +70,10 @@ class Line:
         self.now = 0
         self.steps = itertools.count()
         self.agenda: list[tuple[int, int, Callable[[], None]]] = []
-        self.link = 0  # counts connections; 0: none
+        self.link = 0  # number of the current connection; 0 if disconnected
         self.connections = 0
         by_owner = dice.random() < 0.5
-        asking = MasterSettings(
+        master_settings = MasterSettings(
             response_s=2,
             acknowledge_s=0.8,
             acknowledgement=Acknowledgement.BY_OWNER if by_owner else Acknowledgement.ON_RECEIPT,
@@ -82,11 +83,16 @@ class Line:
             retry_s=1, hold_s=dice.choice((0, 0.1)), hold_count=dice.randint(1, 20),
         )  # fmt: skip
         plant, buffer = Plant(g30=30), EventBuffer((EVENTS,) * 3)
-        self.master, self.outstation = MasterSession(asking), OutstationSession(plant, answering, buffer)
+        self.master, self.outstation = (
+            MasterSession(master_settings),
+            OutstationSession(plant, answering, buffer),
+        )
         if is_secure:
             cipher = CIPHER._replace(random=dice.randbytes)
             proven = frozenset(ResponseKind) if is_wary else frozenset[ResponseKind]()
-            self.master = SecureMasterSession(7, USER, cipher, asking, aggressive_mode=is_wary, proven=proven)
+            self.master = SecureMasterSession(
+                7, USER, cipher, master_settings, aggressive_mode=is_wary, proven=proven
+            )
             self.outstation = SecureOutstationSession(
                 plant, {7: USER}, cipher, settings=answering, buffer=buffer,
                 security_settings=SecuritySettings(aggressive=is_wary),
@@ -97,17 +103,17 @@ class Line:
         self.ends[0].join(self.master, local=1, remote=10, now_ns=0, link=link)
         self.ends[1].join(self.outstation, local=10, remote=1, now_ns=0, link=link)
         self.disks: dict[object, set[bytes]] = {self.master: {*USER.keys}, self.outstation: {*USER.keys}}
-        self.written: dict[object, int] = {}  # when the last keys are on a disk
-        self.arrives = [0, 0]  # when the last piece arrives, by sender
+        self.written: dict[object, int] = {}  # when each station's latest keys reach its disk
+        self.arrives = [0, 0]  # arrival time of the last chunk, per sender
         self.uses_unsolicited = dice.random() < 0.6
         self.made = 0
-        self.taken: list[int] = []  # events as the master's owner got them
+        self.taken: list[int] = []  # events received by the master's application
         self.confirmed: list[object] = []
         self.repeatable: set[object] = set()
         self.commands = 0
-        self.done: list[int] = []  # commands as the outstation's owner did them
+        self.done: list[int] = []  # commands executed by the outstation's application
         self.successes: list[int] = []
-        self.refused: list[object] = []  # certainly not done
+        self.refused: list[object] = []  # commands reported as certainly not executed
 
     def run(self) -> None:
         self.later(0, self.connect)
@@ -143,7 +149,7 @@ class Line:
             self.later(self.dice.randint(1, 500) * MS, self.connect)
 
     def pump(self) -> None:
-        """Everything that can go out does, and timers are set."""
+        """Send all pending frames and schedule the timers."""
         if not self.link:
             return
         for sender, end in enumerate(self.ends):
@@ -167,22 +173,22 @@ class Line:
             if fate < 0.08:
                 return
             if fate < 0.12:
-                place = dice.randrange(len(frame))
-                frame = frame[:place] + dice.randbytes(dice.randint(0, 3)) + frame[place + 1 :]
+                offset = dice.randrange(len(frame))
+                frame = frame[:offset] + dice.randbytes(dice.randint(0, 3)) + frame[offset + 1 :]
         while frame:
             size = dice.choice((1, 5, 40, 400))
-            piece, frame = frame[:size], frame[size:]
+            chunk, frame = frame[:size], frame[size:]
             at = max(self.arrives[sender], self.now + dice.randint(0, 60) * MS)
             self.arrives[sender] = at
             link = self.link
-            self.later(at - self.now, lambda p=piece, n=link: self.arrive(1 - sender, p, n))
+            self.later(at - self.now, lambda p=chunk, n=link: self.arrive(1 - sender, p, n))
 
-    def arrive(self, receiver: int, piece: bytes, link: int) -> None:
+    def arrive(self, receiver: int, chunk: bytes, link: int) -> None:
         if self.link == link:
-            self.note(self.ends[receiver].receive(piece, self.now))
+            self.note(self.ends[receiver].receive(chunk, self.now))
             self.pump()
 
-    # --- what the stations do ------------------------------------------------------------------------------
+    # Station activity
 
     def produce(self) -> None:
         dice = self.dice
@@ -227,13 +233,13 @@ class Line:
             self.pump()
 
     def repeated(self) -> set[int]:
-        """Events that came more than once."""
+        """Return the events that were received more than once."""
         return {number for number, times in Counter(self.taken).items() if times > 1}
 
-    # --- what they hear ------------------------------------------------------------------------------------
+    # Event handling
 
-    def note(self, told: list[StationEvent]) -> None:
-        for session, event in told:
+    def note(self, events: list[StationEvent]) -> None:
+        for session, event in events:
             if isinstance(event, KeysChanged):
                 delay = self.dice.choice((0, 20, 1000, 3000)) * MS
                 at = self.written[session] = max(self.written.get(session, 0), self.now + delay)
@@ -249,7 +255,9 @@ class Line:
                 self.later(delay, lambda e=event, n=link: self.answer(e, n))
 
     def keep(self, session: object, changed: KeysChanged) -> None:
-        """A disk has other update keys. Power cuts would leave both stations with one in common."""
+        """Persist new update keys, and check that a power cut would leave both stations with a
+        key in common.
+        """
         self.disks[session] = set(changed.credential.keys)
         assert set.intersection(*self.disks.values())
         if not changed.is_awaited:
@@ -262,19 +270,25 @@ class Line:
             self.outstation.keys_kept(changed, self.now)
         self.pump()
 
-    def answer(self, asked: Asked, link: int) -> None:
+    def answer(self, request: Asked, link: int) -> None:
         if self.link == link:
-            if asked.function != Function.SELECT:
-                self.done.append(asked.objects[0].indexes[0])
-            self.outstation.answer(asked.number, self.now, with_statuses(asked.objects, [Status.SUCCESS]))
+            if request.function != Function.SELECT:
+                self.done.append(request.objects[0].indexes[0])
+            self.outstation.answer(request.number, self.now, with_statuses(request.objects, [Status.SUCCESS]))
             self.pump()
 
     def note_master(self, event: Event) -> None:
         if isinstance(event, Received):
-            taken = [int(value) for one in event.objects if one.group == 32 for value in one.column("value")]
-            self.taken += taken
+            numbers = [
+                int(value)
+                for header in event.objects
+                if header.group == 32
+                for value in header.column("value")
+            ]
+            self.taken += numbers
             if event.unsolicited and event.indications & Indications.DEVICE_RESTART:
-                self.repeatable.update(taken)  # its CONFIRM was missing: it may be a new one after a restart
+                # without its CONFIRM, it may be resent as new after a restart
+                self.repeatable.update(numbers)
             if event.number:
                 link = self.link
                 self.later(self.dice.choice((0, 50, 500, 1200)) * MS, lambda: self.commit(event.number, link))
@@ -292,9 +306,9 @@ class Line:
             self.ask("clear", requests.clear_restart())
 
 
-def ran(seed: int, **how: bool) -> Line:
-    """A line that came to rest, with all that has to hold."""
-    line = Line(seed, **how)
+def ran(seed: int, **options: bool) -> Line:
+    """Run a simulation to completion, check its invariants and return it."""
+    line = Line(seed, **options)
     try:
         line.run()
         assert sorted(map(int, line.confirmed)) == list(range(EVENTS))
@@ -304,16 +318,14 @@ def ran(seed: int, **how: bool) -> Line:
         assert set(line.successes) <= set(line.done)
         assert not set(line.refused) & set(line.done)
     except AssertionError as failure:
-        failure.add_note(f"seed {seed}, {how}")
+        failure.add_note(f"seed {seed}, {options}")
         raise
     return line
 
 
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @seeds(1, of=5, name="block")
-def test_every_event_arrives_and_repeats_only_where_its_confirm_was_missing(
-    block: int, is_noisy: bool
-) -> None:
+def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int, is_noisy: bool) -> None:
     lines = [ran(seed, is_noisy=is_noisy) for seed in range(block * 20, block * 20 + 20)]
     assert sum(line.connections - 1 for line in lines) > 10
     assert any(line.repeated() for line in lines)
@@ -323,7 +335,7 @@ def test_every_event_arrives_and_repeats_only_where_its_confirm_was_missing(
 @pytest.mark.long
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @pytest.mark.parametrize("is_wary", [False, True], ids=["plain", "wary"])
-def test_the_same_with_secure_authentication(is_noisy: bool, is_wary: bool) -> None:
+def test_no_event_is_lost_with_secure_authentication(is_noisy: bool, is_wary: bool) -> None:
     lines = [ran(seed, is_noisy=is_noisy, is_secure=True, is_wary=is_wary) for seed in range(20)]
     assert sum(len(line.successes) for line in lines) > 60
     changes = [line.outstation.statistics[Statistic.UPDATE_KEY_CHANGES] for line in lines
@@ -333,5 +345,7 @@ def test_the_same_with_secure_authentication(is_noisy: bool, is_wary: bool) -> N
 
 @given(st.integers(min_value=100), st.booleans(), st.booleans(), st.booleans())
 @settings(max_examples=5, deadline=None)
-def test_no_other_line_loses_an_event(seed: int, is_noisy: bool, is_secure: bool, is_wary: bool) -> None:
+def test_no_event_is_lost_with_random_seeds_and_options(
+    seed: int, is_noisy: bool, is_secure: bool, is_wary: bool
+) -> None:
     ran(seed, is_noisy=is_noisy, is_secure=is_secure, is_wary=is_wary)

@@ -1,4 +1,4 @@
-"""What adapters say, frame by frame: a damaged one costs only itself, and is counted."""
+"""Tests for reading frames from adapters: a corrupt frame is counted and does not affect the others."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.core.errors import LinkError
 
 
 class Port:
-    """A serial port as pyserial has it: here it is a pipe."""
+    """Fake pyserial port backed by a pipe."""
 
     def __init__(self) -> None:
         self._out, self._in = os.pipe()
@@ -44,20 +44,20 @@ def port() -> Iterator[Port]:
 
 
 DAMAGED = (
-    b"t1232010",  # cut
-    b"t12320102t12420102",  # the end of a line was lost
+    b"t1232010",  # truncated
+    b"t12320102t12420102",  # missing line terminator
     b"t123201G2",
     b"t-1220102",
     b"t 1220102",
     b"t9992010",
-    b"tFFF20102",  # 12 bits
+    b"tFFF20102",  # 12-bit identifier
     b"TFFFFFFFF20102",
     b"\xff\x00\x80",
     b"hello",
 )
 
 
-def test_a_damaged_line_of_a_serial_adapter_costs_only_itself(port: Port) -> None:
+def test_corrupt_serial_line_does_not_affect_other_frames(port: Port) -> None:
     reader = SerialReader(port)
     for count, line in enumerate(DAMAGED, start=1):
         port.say(b"t12320102\r" + line + b"\rz\r\a\rV1013\rF00\rt12420304\r")
@@ -65,7 +65,7 @@ def test_a_damaged_line_of_a_serial_adapter_costs_only_itself(port: Port) -> Non
         assert reader.unreadable == count, line
 
 
-def test_an_adapter_behind_tcp_gives_all_frames_at_once() -> None:
+def test_tcp_adapter_returns_all_frames_in_one_read() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = serial.serial_for_url(f"socket://127.0.0.1:{server.getsockname()[1]}")
         with closing(port), server.accept()[0] as adapter:
@@ -73,7 +73,7 @@ def test_an_adapter_behind_tcp_gives_all_frames_at_once() -> None:
             assert [frame[0] for frame in SerialReader(port).read(60)] == [0x123, 0x124]
 
 
-def test_a_line_may_come_in_pieces(port: Port) -> None:
+def test_line_split_across_reads_is_reassembled(port: Port) -> None:
     reader = SerialReader(port)
     port.say(b"t1232")
     assert reader.read(1) == []
@@ -83,30 +83,30 @@ def test_a_line_may_come_in_pieces(port: Port) -> None:
 
 
 class Adapter:
-    """python-can's bus of an adapter, which raises for damaged frames: its own serial interface does."""
+    """Fake python-can bus that raises on corrupt frames, as python-can's serial interface does."""
 
     def __init__(self, *said: can.Message | Exception | None) -> None:
         self._said = iter(said)
 
     def recv(self, _timeout: float) -> can.Message | None:
-        found = next(self._said, None)
-        if isinstance(found, Exception):
-            raise found
-        return found
+        item = next(self._said, None)
+        if isinstance(item, Exception):
+            raise item
+        return item
 
 
-def test_a_damaged_frame_of_any_adapter_costs_only_itself() -> None:
-    fault = ValueError("received DLC may not exceed 8 bytes")
+def test_corrupt_frame_from_any_adapter_does_not_affect_other_frames() -> None:
+    error = ValueError("received DLC may not exceed 8 bytes")
     good = can.Message(arbitration_id=0x123, is_extended_id=True, data=b"\1")
     impossible = can.Message(arbitration_id=0x1234, is_extended_id=False)
-    reader = MessageReader(Adapter(fault, good, fault, impossible, good))  # type: ignore[arg-type]  # it is one
+    reader = MessageReader(Adapter(error, good, error, impossible, good))  # type: ignore[arg-type]  # a fake
     assert [frame[:2] for frame in reader.read(0)] == [(0x123 | EXTENDED, b"\1")] * 2
     assert reader.unreadable == 3
-    with pytest.raises(LinkError, match="nothing but damaged frames"):
-        MessageReader(Adapter(*[fault] * BLOCK_MAX)).read(0)  # type: ignore[arg-type]  # as above
+    with pytest.raises(LinkError, match="only corrupt frames"):
+        MessageReader(Adapter(*[error] * BLOCK_MAX)).read(0)  # type: ignore[arg-type]  # fake bus
 
 
-def test_what_others_say_in_a_multicast_group_is_no_frame() -> None:
+def test_foreign_multicast_datagrams_are_counted_as_unreadable() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as group:
         group.bind(("127.0.0.1", 0))
         reader = DatagramReader(group.fileno())
@@ -114,8 +114,8 @@ def test_what_others_say_in_a_multicast_group_is_no_frame() -> None:
             peer.connect(group.getsockname())
             good = pack_message(can.Message(arbitration_id=0x123, is_extended_id=False, data=b"\1"))
             strange = pack_message(can.Message(arbitration_id=0x1234, is_extended_id=False))
-            wrong = (b"", b"hello", b"\x80", good[:-1], good.replace(b"\xcd\x01\x23", b"\xa2ab"), strange)
-            for data in (*wrong, good):
+            invalid = (b"", b"hello", b"\x80", good[:-1], good.replace(b"\xcd\x01\x23", b"\xa2ab"), strange)
+            for data in (*invalid, good):
                 peer.send(data)
             assert [frame[:2] for frame in reader.read()] == [(0x123, b"\1")]
-            assert reader.unreadable == len(wrong)
+            assert reader.unreadable == len(invalid)

@@ -68,7 +68,7 @@ def test_each_frame_waits_for_the_echo_of_the_previous_one() -> None:
 
 
 @pytest.mark.parametrize("queued", [0, 1], ids=["in the controller", "in the queue of a busy bus"])
-def test_nothing_follows_a_stuck_frame_however_long_it_takes(queued: int) -> None:
+def test_stuck_frame_blocks_later_frames_indefinitely(queued: int) -> None:
     async def main() -> None:
         bus = Interface()
         failures = []
@@ -107,7 +107,7 @@ def test_a_lost_frame_is_unconfirmed_and_frees_the_bus(state: TransmitState, dro
     run(main())
 
 
-def test_a_bus_that_closes_leaves_its_frame_unconfirmed() -> None:
+def test_closing_the_bus_leaves_pending_frame_unconfirmed() -> None:
     async def main() -> None:
         bus = Interface()
         sending = bus.send(1)
@@ -123,7 +123,7 @@ def test_a_bus_that_closes_leaves_its_frame_unconfirmed() -> None:
 @pytest.mark.parametrize(
     ("echoed", "failure"), [(0, UnconfirmedFrameError), (2, UnconfirmedFrameError), (3, None)]
 )
-def test_a_long_message_is_sent_once_all_its_frames_are(echoed: int, failure: type | None) -> None:
+def test_long_message_is_confirmed_when_all_frames_are_echoed(echoed: int, failure: type | None) -> None:
     async def main() -> None:
         bus = Interface()
         since_ns = LoopClock().monotonic_ns()
@@ -160,9 +160,10 @@ def test_a_long_message_with_an_expired_frame_is_unconfirmed() -> None:
         (5, "", "acknowledge"),
     ],
 )
-def test_the_reply_of_a_serial_adapter_decides(earlier: int, reply: str, doubt: str) -> None:
+def test_serial_adapter_reply_determines_confirmation(earlier: int, reply: str, doubt: str) -> None:
     async def main() -> None:
-        replies = SimpleNamespace(accepted=earlier, rejected=1)  # it rejected a command when it was opened
+        # the adapter rejected one command while being opened
+        replies = SimpleNamespace(accepted=earlier, rejected=1)
         confirmations = WriteConfirmations(replies)
         confirmations.sent()
         confirmation = confirmations.confirmation()
@@ -193,7 +194,7 @@ def test_the_replies_of_a_serial_adapter_are_counted() -> None:
         os.close(line)
 
 
-def test_a_command_that_the_adapter_fails_to_send_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_adapter_send_failure_gives_unknown_outcome(monkeypatch: pytest.MonkeyPatch) -> None:
     tried = threading.Event()
 
     def fail(*_arguments: object, **_options: object) -> None:
@@ -215,5 +216,5 @@ devices: {pump: {link: bus, tags: {wish: {at: "0x123:0|8@1+", write: {}}}}}"""
     asyncio.run(main())
 
 
-def test_the_kernel_of_this_machine_reports_a_transmit_queue() -> None:
+def test_transmit_queue_is_read_from_the_local_kernel() -> None:
     assert read_transmit_state("lo").queued == 0

@@ -1,4 +1,6 @@
-"""What Linux says of a CAN interface, and the command that sets it as the link wants it."""
+"""Tests for the CAN interface state reported by Linux and the suggested command to configure
+the interface.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +22,12 @@ def setting(words: str) -> str:
 
 
 def attribute(kind: int, data: bytes) -> bytes:
-    """As rtnetlink(7) has it: filled up to four bytes."""
+    """Encode an rtnetlink(7) attribute, padded to a multiple of four bytes."""
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
 def answer(*, flags: int = 1, can: bytes = b"", xstats: bytes = b"") -> bytes:
-    """RTM_NEWLINK with the attributes that `ip -details -statistics link show can0` shows."""
+    """Build an RTM_NEWLINK message with the attributes shown by `ip -details -statistics link show can0`."""
     info = attribute(1, b"can\0") + attribute(2, can) + attribute(3, xstats)
     attributes = attribute(3, b"can0\0") + attribute(4, struct.pack("=I", 16)) + attribute(18, info)
     attributes += attribute(23, struct.pack("=24Q", 1000, 20, 8000, 160, *[0] * 20))
@@ -33,7 +35,7 @@ def answer(*, flags: int = 1, can: bytes = b"", xstats: bytes = b"") -> bytes:
     return struct.pack("=IHHII", 16 + len(body), 16, 0, 1, 0) + body
 
 
-def test_the_state_of_the_controller_is_read_from_the_kernels_answer() -> None:
+def test_controller_state_is_parsed_from_netlink_response() -> None:
     can = attribute(1, struct.pack("=8I", 250_000, 875, 250, 6, 7, 2, 1, 2)) + attribute(
         4, struct.pack("=I", 2)
     )
@@ -57,18 +59,18 @@ def test_the_state_of_the_controller_is_read_from_the_kernels_answer() -> None:
     )
 
 
-def test_an_interface_that_tells_less_is_no_fault() -> None:
-    found = parse_interface("can0", answer(flags=0))
-    assert (found.is_up, found.bitrate, found.state) == (False, 0, "")
+def test_missing_attributes_are_tolerated() -> None:
+    state = parse_interface("can0", answer(flags=0))
+    assert (state.is_up, state.bitrate, state.state) == (False, 0, "")
 
 
-def test_the_kernel_of_this_machine_answers() -> None:
-    found = read_interface("lo")
-    assert (found.name, found.is_up, found.state, found.bitrate) == ("lo", True, "", 0)
+def test_interface_is_read_from_the_local_kernel() -> None:
+    state = read_interface("lo")
+    assert (state.name, state.is_up, state.state, state.bitrate) == ("lo", True, "", 0)
 
 
-def test_an_interface_that_is_not_there_is_named() -> None:
-    with pytest.raises(LinkError, match="no interface can77"):
+def test_error_names_the_missing_interface() -> None:
+    with pytest.raises(LinkError, match="no such interface can77"):
         read_interface("can77")
 
 
@@ -109,12 +111,12 @@ def link(**keys: object) -> CanLink:
         (
             {"fd": True, "bitrate": 500_000, "data_bitrate": 2_000_000},
             {},
-            f"can0 takes no frames of CAN FD: {setting('bitrate 500000 dbitrate 2000000 fd on')}",
+            f"can0 does not support CAN FD frames: {setting('bitrate 500000 dbitrate 2000000 fd on')}",
         ),
     ],
 )
-def test_the_command_that_mends_an_interface_is_said(
+def test_interface_error_suggests_command_to_fix_it(
     keys: dict[str, object], state: dict[str, object], said: str
 ) -> None:
-    found = InterfaceState(**{**{name: getattr(CAN0, name) for name in CAN0.__struct_fields__}, **state})
-    assert interface_fault(link(**keys), found) == said
+    interface = InterfaceState(**{**{name: getattr(CAN0, name) for name in CAN0.__struct_fields__}, **state})
+    assert interface_fault(link(**keys), interface) == said

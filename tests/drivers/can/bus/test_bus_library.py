@@ -1,4 +1,4 @@
-"""Adapters that python-can opens: blocks of frames from a thread, losses, and an adapter that is dead."""
+"""Tests for adapters opened through python-can: batched reads in a thread, lost frames and dead adapters."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def on_a_bus(
     channel: str,
     settings: Mapping[str, object] | None = None,
 ) -> None:
-    """Run it with an open bus, until it ends or the bus fails."""
+    """Run `scenario` on an open bus until it finishes or the bus fails."""
 
     async def run() -> None:
         frames: list[Frame] = []
@@ -46,14 +46,14 @@ def on_a_bus(
     asyncio.run(run())
 
 
-def test_both_kinds_of_identifiers_and_fd_go_both_ways() -> None:
+def test_standard_extended_and_fd_frames_are_exchanged() -> None:
     async def scenario(bus: LibraryBus, frames: list[Frame]) -> None:
         with can.Bus(interface="virtual", channel="kinds") as peer:
             for is_extended in (False, True):
                 peer.send(can.Message(arbitration_id=0x123, is_extended_id=is_extended, data=b"\x01"))
             peer.send(can.Message(arbitration_id=0x55, is_extended_id=False, is_fd=True, data=bytes(12)))
             await until(lambda: len(frames) == 3)
-            assert [one[:2] for one in frames] == [
+            assert [frame[:2] for frame in frames] == [
                 (0x123, b"\x01"),
                 (0x123 | EXTENDED, b"\x01"),
                 (0x55 | FD, bytes(12)),
@@ -66,7 +66,7 @@ def test_both_kinds_of_identifiers_and_fd_go_both_ways() -> None:
     on_a_bus(scenario, channel="kinds")
 
 
-def test_a_busy_bus_is_handed_over_in_blocks() -> None:
+def test_frames_of_busy_bus_are_delivered_in_batches() -> None:
     async def run() -> None:
         blocks: list[int] = []
         async with open_library_bus("virtual", "blocks", {}) as bus:
@@ -81,7 +81,7 @@ def test_a_busy_bus_is_handed_over_in_blocks() -> None:
     asyncio.run(run())
 
 
-def test_an_adapter_that_is_not_there_is_said() -> None:
+def test_missing_adapter_raises_link_error() -> None:
     async def scenario(_bus: LibraryBus, _frames: list[Frame]) -> None:
         raise AssertionError("it cannot be open")
 
@@ -91,46 +91,48 @@ def test_an_adapter_that_is_not_there_is_said() -> None:
         on_a_bus(scenario, interface="no-such-kind", channel="0")
 
 
-def test_an_adapter_that_is_pulled_out_ends_the_link() -> None:
-    ours, theirs = os.openpty()
-    name = os.ttyname(theirs)
+def test_unplugged_adapter_ends_the_link() -> None:
+    master_fd, slave_fd = os.openpty()
+    name = os.ttyname(slave_fd)
 
     async def scenario(_bus: LibraryBus, _frames: list[Frame]) -> None:
-        os.write(ours, b"t12320102\r")
+        os.write(master_fd, b"t12320102\r")
         await until(lambda: _frames)
-        os.close(ours)
+        os.close(master_fd)
         await asyncio.sleep(60)
 
     with pytest.raises(LinkError):
         on_a_bus(scenario, interface="slcan", channel=name, settings={"sleep_after_open": 0.0})
-    os.close(theirs)
-    assert name not in {str(one.resolve()) for one in Path("/proc/self/fd").iterdir()}
+    os.close(slave_fd)
+    assert name not in {str(path.resolve()) for path in Path("/proc/self/fd").iterdir()}
 
 
-def test_a_serial_adapter_that_fell_silent_is_opened_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    """linux-can/can-utils#344: some are dead after bus-off until their channel is closed and opened."""
+def test_silent_serial_adapter_is_reopened(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Some adapters stay dead after bus-off until their channel is reopened (linux-can/can-utils#344)."""
     monkeypatch.setattr(library, "WAIT_S", 0.01)
     monkeypatch.setattr(library, "SILENCE_S", 0.05)
-    ours, theirs = os.openpty()
+    master_fd, slave_fd = os.openpty()
 
     async def scenario(_bus: LibraryBus, frames: list[Frame]) -> None:
-        await asyncio.sleep(0.2)  # silence before the first frame says nothing
-        os.write(ours, b"t12320102\r")
+        await asyncio.sleep(0.2)  # silence before the first frame is not an error
+        os.write(master_fd, b"t12320102\r")
         await until(lambda: frames)
         await asyncio.sleep(60)
 
-    with pytest.raises(LinkError, match="no frame for"):
-        on_a_bus(scenario, interface="slcan", channel=os.ttyname(theirs), settings={"sleep_after_open": 0.0})
-    os.close(ours)
-    os.close(theirs)
+    with pytest.raises(LinkError, match="no frame received for"):
+        on_a_bus(
+            scenario, interface="slcan", channel=os.ttyname(slave_fd), settings={"sleep_after_open": 0.0}
+        )
+    os.close(master_fd)
+    os.close(slave_fd)
 
 
-def test_frames_of_our_own_that_come_back_are_left_out_once() -> None:
+def test_each_sent_frame_suppresses_one_echo() -> None:
     bus = LibraryBus.__new__(LibraryBus)
     now = time.monotonic()
     bus._echoes = {(1, b"\1"): [now + 60, now + 60], (2, b""): [now - 1]}
     frames = [(1, b"\1", 0), (2, b"", 0), (1, b"\1", 0), (1, b"\1", 0), (1, b"\2", 0)]
-    assert [one[:2] for one in bus._without_echoes(frames)] == [(2, b""), (1, b"\1"), (1, b"\2")]
+    assert [frame[:2] for frame in bus._without_echoes(frames)] == [(2, b""), (1, b"\1"), (1, b"\2")]
 
 
 @pytest.mark.parametrize(
@@ -139,12 +141,12 @@ def test_frames_of_our_own_that_come_back_are_left_out_once() -> None:
         (b"t12320102", (0x123, b"\1\2")),
         (b"T18FEF10020102", (0x18FEF100 | EXTENDED, b"\1\2")),
         (b"x18FEF10020102", (0x18FEF100 | EXTENDED, b"\1\2")),
-        (b"t123201021234", (0x123, b"\1\2")),  # some add the time
+        (b"t123201021234", (0x123, b"\1\2")),  # some adapters append a timestamp
         (b"r1238", (0x123 | REMOTE, b"")),
         (b"R000001230", (0x123 | EXTENDED | REMOTE, b"")),
         (b"d1239" + b"00" * 12, (0x123 | FD, bytes(12))),
         (b"b123A" + b"00" * 16, (0x123 | FD | BIT_RATE_SWITCH, bytes(16))),
-        (b"\at1230", (0x123, b"")),  # behind an error
+        (b"\at1230", (0x123, b"")),  # after an error character
         (b"z", None),
         (b"V1013", None),
         (b"t123201", None),
@@ -153,16 +155,16 @@ def test_frames_of_our_own_that_come_back_are_left_out_once() -> None:
         (b"t1239" + b"00" * 12, None),
     ],
 )
-def test_lines_of_serial_adapters(line: bytes, frame: tuple[int, bytes] | None) -> None:
+def test_serial_adapter_lines_are_parsed(line: bytes, frame: tuple[int, bytes] | None) -> None:
     assert parse_line(line, 7) == (None if frame is None else (*frame, 7))
 
 
-def test_any_line_is_a_frame_or_none() -> None:
+def test_random_line_parses_to_frame_or_none() -> None:
     dice = random.Random(5)
     alphabet = b"tTrRdDbBx0123456789ABCDEFabcdef\a\xff z"
     for _ in range(20_000):
-        found = parse_line(bytes(dice.choices(alphabet, k=dice.randrange(30))), 0)
-        assert found is None or len(found[1]) <= 64
+        frame = parse_line(bytes(dice.choices(alphabet, k=dice.randrange(30))), 0)
+        assert frame is None or len(frame[1]) <= 64
 
 
 def test_an_adapter_that_opens_too_late_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:

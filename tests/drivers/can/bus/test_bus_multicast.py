@@ -1,4 +1,7 @@
-"""A bus between processes, by multicast in a network namespace of its own: no packet leaves this machine."""
+"""Tests for the multicast bus between processes.
+
+They use a private network namespace, so no packet leaves the machine.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ print("done")
 """
 
 
-def test_frames_between_processes_without_our_own() -> None:
+def test_multicast_bus_exchanges_frames_without_own_echoes() -> None:
     alone = ["unshare", "--map-root-user", "--net", "sh", "-c"]
     if subprocess.run([*alone, f"{NAMESPACE} true"], capture_output=True, check=False).returncode:
         pytest.skip("needs network namespaces, which this machine does not give")

@@ -1,4 +1,4 @@
-"""Frames that wait, to be sent or to be taken, and what happens when there are too many."""
+"""Tests for the transmit and receive queues, including overflow."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.virtual_time import run
 
 
 class Queue:
-    """Of a bus: it takes what there is room for."""
+    """Fake transmit queue that accepts frames while it has free space."""
 
     def __init__(self, room: int) -> None:
         self.room = room
@@ -39,8 +39,8 @@ def opened(queue: Queue) -> Transmitter:
     return transmitter
 
 
-def test_a_full_queue_is_waited_for_until_the_deadline() -> None:
-    """hardbyte/python-can#2004."""
+def test_send_waits_on_full_queue_until_deadline() -> None:
+    """Regression test for hardbyte/python-can#2004."""
 
     async def main() -> None:
         queue = Queue(room=1)
@@ -58,7 +58,7 @@ def test_a_full_queue_is_waited_for_until_the_deadline() -> None:
     run(main())
 
 
-def test_what_waits_for_a_bus_that_goes_down_is_never_sent_later() -> None:
+def test_queued_frames_are_discarded_when_bus_goes_down() -> None:
     async def main() -> None:
         queue = Queue(room=0)
         transmitter = opened(queue)
@@ -78,7 +78,7 @@ def test_what_waits_for_a_bus_that_goes_down_is_never_sent_later() -> None:
 
 
 @reaches("drivers.can.transmitting.WAITING_MAX")
-def test_answers_of_protocols_are_bounded_and_go_out_of_date() -> None:
+def test_queued_protocol_responses_are_bounded_and_expire() -> None:
     async def main() -> None:
         queue = Queue(room=0)
         transmitter = opened(queue)
@@ -94,7 +94,7 @@ def test_answers_of_protocols_are_bounded_and_go_out_of_date() -> None:
     run(main())
 
 
-def test_a_frame_that_cannot_be_sent_holds_up_no_other() -> None:
+def test_unsendable_frame_does_not_block_others() -> None:
     async def main() -> None:
         queue = Queue(room=9)
 
@@ -113,7 +113,7 @@ def test_a_frame_that_cannot_be_sent_holds_up_no_other() -> None:
     run(main())
 
 
-def test_a_link_that_listens_sends_nothing() -> None:
+def test_listen_only_link_sends_nothing() -> None:
     async def main() -> None:
         queue = Queue(room=9)
         transmitter = Transmitter(LoopClock(), is_silent=True)
@@ -126,18 +126,18 @@ def test_a_link_that_listens_sends_nothing() -> None:
     run(main())
 
 
-def test_the_newest_frame_of_each_message_is_kept_when_we_fall_behind() -> None:
+def test_newest_frame_per_message_is_kept_when_lagging() -> None:
     protocol = ScriptedProtocol([])
     protocol.tags = {("pump", "speed"): (0x123, 0, 0), ("pump", "log"): (0x200, 0, 1)}
     protocol.each = {0x200}
-    taken: list[Frame] = []
-    protocol.receiver = lambda _identifier: taken.append  # type: ignore[method-assign]  # for this test
+    delivered: list[Frame] = []
+    protocol.receiver = lambda _identifier: delivered.append  # type: ignore[method-assign]  # test stub
     router = FrameRouter("bus", [protocol], FrameLog(lambda *_: ("", "")))
     now_ns = time.time_ns()
     frames = [(0x123, bytes([number % 256]), now_ns + number) for number in range(BEHIND)]
     frames[5:5] = [(0x200, bytes([number]), now_ns) for number in range(3)]
     router.take(frames, 0)
-    assert [one[:2] for one in taken] == [
+    assert [frame[:2] for frame in delivered] == [
         (0x200, b"\0"),
         (0x200, b"\1"),
         (0x200, b"\2"),

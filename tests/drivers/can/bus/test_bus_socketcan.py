@@ -1,4 +1,6 @@
-"""The raw socket of a network interface: frames both ways, time stamps, drops, errors of the controller."""
+"""Tests for the raw SocketCAN socket: sending, receiving, timestamps, dropped frames and
+controller errors.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ Scenario = Callable[[SocketBus, UdpWire, list[Frame]], Awaitable[None]]
 
 
 def on_a_bus(scenario: Scenario, *, is_fd: bool = False) -> list[Frame]:
-    """Run it with an open bus; what the gateway received."""
+    """Run `scenario` on an open bus and return the frames that the gateway received."""
     frames: list[Frame] = []
 
     async def run() -> None:
@@ -40,7 +42,7 @@ def on_a_bus(scenario: Scenario, *, is_fd: bool = False) -> list[Frame]:
     return frames
 
 
-def test_frames_keep_their_kind_their_data_and_the_time_of_the_kernel() -> None:
+def test_received_frames_keep_flags_data_and_kernel_timestamp() -> None:
     began_ns = time.time_ns()
 
     async def scenario(_bus: SocketBus, wire: UdpWire, frames: list[Frame]) -> None:
@@ -61,7 +63,7 @@ def test_frames_keep_their_kind_their_data_and_the_time_of_the_kernel() -> None:
     assert began_ns <= times[0] <= times[-1] <= time.time_ns()
 
 
-def test_frames_are_sent_as_linux_takes_them() -> None:
+def test_frames_are_sent_in_socketcan_format() -> None:
     async def scenario(bus: SocketBus, wire: UdpWire, _frames: list[Frame]) -> None:
         assert bus.send((0x18FEF100 | EXTENDED, b"\x01\x02", 0))
         assert bus.send((0x10 | FD, bytes(9), 0))
@@ -71,11 +73,11 @@ def test_frames_are_sent_as_linux_takes_them() -> None:
     on_a_bus(scenario)
 
 
-def test_the_kernel_tells_how_many_frames_it_dropped() -> None:
+def test_frames_dropped_by_kernel_are_counted() -> None:
     async def scenario(bus: SocketBus, wire: UdpWire, frames: list[Frame]) -> None:
         sent = 0
         while not bus.report().counters["frames dropped by Linux"]:
-            for _ in range(50_000):  # without a turn for the reader: more than any buffer has
+            for _ in range(50_000):  # overflow any buffer without yielding to the reader
                 wire.say(0x1, b"\x01")
                 sent += 1
             await until(lambda: len(frames) and not _is_growing(frames))
@@ -95,7 +97,7 @@ def test_the_kernel_tells_how_many_frames_it_dropped() -> None:
 
 
 @pytest.mark.parametrize("flags", [0x40, 0x44])
-def test_a_controller_that_leaves_the_bus_ends_the_link(flags: int) -> None:
+def test_bus_off_ends_the_link(flags: int) -> None:
     async def scenario(_bus: SocketBus, wire: UdpWire, _frames: list[Frame]) -> None:
         wire.say(0x2000_0000 | flags, bytes(8))
         await asyncio.sleep(60)
@@ -104,7 +106,7 @@ def test_a_controller_that_leaves_the_bus_ends_the_link(flags: int) -> None:
         on_a_bus(scenario)
 
 
-def test_what_a_controller_reports_is_counted_and_no_frame() -> None:
+def test_controller_error_frames_are_counted_and_not_delivered() -> None:
     async def scenario(bus: SocketBus, wire: UdpWire, frames: list[Frame]) -> None:
         wire.say(0x2000_0004, b"\0\x20" + bytes(6))
         wire.say(0x2000_0004, b"\0\x01" + bytes(6))

@@ -1,4 +1,4 @@
-"""The examples of the page about CANopen work."""
+"""Tests for the examples in the CANopen README."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ def test_the_first_example_reads_a_drive(tmp_path: Path) -> None:
     example = example.replace("links:\n  machine:", "links:\n  bus:").replace("link: machine", "link: bus")
     network = Network(tmp_path, example, simulated_drive(5))
     network.run(2)
-    shown = network.shown["drive"].now
-    assert of(shown, "status", "velocity", "state") == [0x0250, 0, "pre-operational"]
+    values = network.shown["drive"].now
+    assert of(values, "status", "velocity", "state") == [0x0250, 0, "pre-operational"]
     assert network.write("drive", "target", 100) is None
 
 
-def test_addresses_and_types_are_known() -> None:
+def test_documented_addresses_and_types_are_valid() -> None:
     table = PAGE.partition("| `at` |")[2].partition("\n\n")[0]
     forms = [form for line in table.splitlines()[2:] for form in re.findall("`([^`]+)`", line.split("|")[1])]
     assert len(forms) == 9

@@ -1,4 +1,4 @@
-"""Frames of CANopen: Wireshark finds in ours what we meant, and any others do no harm."""
+"""Tests for CANopen frames: Wireshark decodes sent frames as intended, and random frames do no harm."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ FIELDS = (
 
 
 @pytest.mark.interop
-def test_wireshark_reads_our_frames_as_we_mean_them(tmp_path: Path) -> None:
+def test_wireshark_decodes_sent_frames_as_intended(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     drive.objects[0x1008, 0].is_writable = True
     network = Network(tmp_path, DEVICE.format(pdo="none"), drive)
@@ -45,25 +45,25 @@ def test_wireshark_reads_our_frames_as_we_mean_them(tmp_path: Path) -> None:
     network._queue += drive.emergency(0x4210, 9)
     network.run(0)
     frames = [(identifier, bytes.fromhex(data)) for identifier, data in network.log]
-    found = dissect(tmp_path, frames, [f"canopen.{field}" for field in FIELDS])
-    values = [{name: int(text, 0) for name, text in zip(FIELDS, line, strict=True) if text} for line in found]
-    ask, answer = ({"function_code": code, "node_id": 5} for code in (0xC, 0xB))
+    rows = dissect(tmp_path, frames, [f"canopen.{field}" for field in FIELDS])
+    values = [{name: int(text, 0) for name, text in zip(FIELDS, line, strict=True) if text} for line in rows]
+    request, response = ({"function_code": code, "node_id": 5} for code in (0xC, 0xB))
     name, status = {"sdo.main_idx": 0x1008}, {"sdo.main_idx": 0x6041}
     assert values == [
-        ask | name | {"sdo.ccs": 1},  # write it: the text has more than 4 bytes
-        answer | name | {"sdo.scs": 3},
-        ask | {"sdo.ccs": 0, "sdo.toggle": 0, "sdo.c": 0},
-        answer | {"sdo.scs": 1, "sdo.toggle": 0},
-        ask | {"sdo.ccs": 0, "sdo.toggle": 1, "sdo.c": 1},
-        answer | {"sdo.scs": 1, "sdo.toggle": 1},
-        ask | name | {"sdo.ccs": 2},  # read it
-        answer | name | {"sdo.scs": 2},
-        ask | {"sdo.ccs": 3, "sdo.toggle": 0},
-        answer | {"sdo.scs": 0, "sdo.toggle": 0, "sdo.c": 0},
-        ask | {"sdo.ccs": 3, "sdo.toggle": 1},
-        answer | {"sdo.scs": 0, "sdo.toggle": 1, "sdo.c": 1},
-        ask | status | {"sdo.ccs": 1},
-        answer | status | {"sdo.scs": 4, "sdo.abort_code": 0x0601_0002},
+        request | name | {"sdo.ccs": 1},  # segmented write, because the text is longer than 4 bytes
+        response | name | {"sdo.scs": 3},
+        request | {"sdo.ccs": 0, "sdo.toggle": 0, "sdo.c": 0},
+        response | {"sdo.scs": 1, "sdo.toggle": 0},
+        request | {"sdo.ccs": 0, "sdo.toggle": 1, "sdo.c": 1},
+        response | {"sdo.scs": 1, "sdo.toggle": 1},
+        request | name | {"sdo.ccs": 2},  # segmented read
+        response | name | {"sdo.scs": 2},
+        request | {"sdo.ccs": 3, "sdo.toggle": 0},
+        response | {"sdo.scs": 0, "sdo.toggle": 0, "sdo.c": 0},
+        request | {"sdo.ccs": 3, "sdo.toggle": 1},
+        response | {"sdo.scs": 0, "sdo.toggle": 1, "sdo.c": 1},
+        request | status | {"sdo.ccs": 1},
+        response | status | {"sdo.scs": 4, "sdo.abort_code": 0x0601_0002},
         {"function_code": 0, "node_id": 0, "nmt_ctrl.cd": 1, "nmt_ctrl.node_id": 5},
         {"function_code": 3, "node_id": 5},  # the drive sends its PDOs
         {"function_code": 5, "node_id": 5},
@@ -71,7 +71,7 @@ def test_wireshark_reads_our_frames_as_we_mean_them(tmp_path: Path) -> None:
     ]
 
 
-def test_random_frames_change_nothing_for_good(tmp_path: Path) -> None:
+def test_random_frames_have_no_lasting_effect(tmp_path: Path) -> None:
     network = Network(tmp_path, DEVICE.format(pdo="device"), simulated_drive(5))
     network.run(1)
     chance = random.Random(301)
@@ -88,7 +88,7 @@ def test_random_frames_change_nothing_for_good(tmp_path: Path) -> None:
                 network.protocol.on_deadline(network.clock.now_ns)
             network._queue.clear()
 
-    babble(2_000)  # by then everything has its size
+    babble(2_000)  # warm up until all buffers have reached their final size
     network.shown["drive"].events.clear()
     tracemalloc.start()
     try:
@@ -104,17 +104,17 @@ def test_random_frames_change_nothing_for_good(tmp_path: Path) -> None:
 
 
 @seeds(2, of=5)
-def test_a_bus_that_loses_frames_gives_no_wrong_value(tmp_path: Path, seed: int) -> None:
+def test_lost_frames_never_produce_wrong_values(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)
     drive = simulated_drive(5)
     drive.objects[0x1008, 0].value = "A name of several segments"
     network = Network(tmp_path, DEVICE.format(pdo="device"), drive)
     network.drops = lambda _identifier, _data: chance.random() < 0.1
     seen: set[object] = set()
-    for turn in range(400):
+    for step in range(400):
         network.run(0.25)
-        if turn % 40 == 0:
-            network._queue += drive.start(network.clock.now_ns) if turn % 80 else []
+        if step % 40 == 0:
+            network._queue += drive.start(network.clock.now_ns) if step % 80 else []
             network._queue.append((0, b"\x01\x05", 0))
         seen.add(network.shown["drive"].now.get("name", (None, ""))[0])
     assert seen == {None, "A name of several segments"}

@@ -1,4 +1,4 @@
-"""`gateway import eds`: a data sheet becomes a device map that works."""
+"""Tests for `gateway import eds`, which converts a data sheet into a working device map."""
 
 from __future__ import annotations
 
@@ -29,27 +29,28 @@ def test_the_map_reads_and_writes_the_node(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = Network(tmp_path, "devices: {drive: {link: bus, node: 5, use: simulated_drive}}", drive)
     network.run(2)
-    shown = network.shown["drive"].now
-    assert of(shown, "statusword", "node_state", "fault") == [0x0250, "pre-operational", "0x0000 no error"]
+    values = network.shown["drive"].now
+    assert of(values, "statusword", "node_state", "fault") == [0x0250, "pre-operational", "0x0000 no error"]
     assert network.write("drive", "target_velocity", 70) is None
     assert drive[TARGET_VELOCITY] == 70
 
 
-def test_limits_become_those_of_the_write() -> None:
+def test_data_sheet_limits_become_write_limits() -> None:
     text = SHEET.replace("[60FF]\n", "[60FF]\nLowLimit=0xFFFFFF00\nHighLimit=0x100\n")
     (template,) = read_eds(text.encode(), "drive.eds").templates.values()
     assert template.tags["target_velocity"].keys["write"] == {"min": -256, "max": 256}
 
 
-def test_what_is_left_out_is_said() -> None:
+def test_skipped_objects_are_reported() -> None:
     text = SHEET.replace("[6064]", "[2005]\nParameterName=Own\nDataType=0x99\nPDOMapping=1\n\n[6064]")
     line = text.splitlines().index("DataType=0x99") + 1
     assert [str(remark) for remark in read_eds(text.encode(), "drive.eds").remarks] == [
-        f"drive.eds:{line}:1: 0x2005/0 (Own) is left out: DataType=0x99 is none of CiA 301"
+        f"drive.eds:{line}:1: 0x2005/0 (Own) is skipped: DataType=0x99 is not defined by CiA 301"
     ]
     text = SHEET.replace("PDOMapping=1", "PDOMapping=0", 1)  # the temperature
     assert [str(remark) for remark in read_eds(text.encode(), "drive.eds").remarks] == [
-        "drive.eds:1:1: left out 1 of 8 objects, which no PDO can have: --objects all takes them"
+        "drive.eds:1:1: skipped 1 of 8 objects that cannot be mapped to a PDO; use --objects all to "
+        "include them"
     ]
     (template,) = read_eds(text.encode(), "drive.eds", objects="all").templates.values()
     assert template.tags["motor_temperature"].keys == {"at": "0x2000/1:float32"}
@@ -73,12 +74,12 @@ def test_a_number_that_may_be_octal_is_reported(keys: str, guessed: tuple[str, .
     assert ["octal" in remark.text for remark in draft.remarks] == [True] * len(guessed)
 
 
-def test_another_file_is_refused() -> None:
+def test_non_eds_file_is_rejected() -> None:
     with pytest.raises(ConfigError, match=r"a\.eds: found no object, expected sections such as \[1000\]"):
         read_eds(b"VERSION", "a.eds")
 
 
-def test_cases_of_a_map_run_with_the_driver(tmp_path: Path) -> None:
+def test_device_map_cases_run_with_the_driver(tmp_path: Path) -> None:
     path = tmp_path / "maps/drive.yaml"
     path.parent.mkdir()
     path.write_text("""
@@ -100,6 +101,6 @@ cases:
   - {name: start, example: computed, command: {tag: state, value: start}, sent: ["00000000 01 01"]}
   - {name: another, example: computed, command: {tag: state, value: run}, refused: expected start}
 """)
-    trial = try_map(load_map(path))
-    assert [str(fault) for fault in run_cases(trial)] == []
-    assert untested(trial) == ["state"]  # no case reads it
+    dry_run = try_map(load_map(path))
+    assert [str(error) for error in run_cases(dry_run)] == []
+    assert untested(dry_run) == ["state"]  # no case reads it

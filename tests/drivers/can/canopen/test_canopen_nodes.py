@@ -1,4 +1,4 @@
-"""CANopen nodes on a bus: what their tags show, and when they are gone."""
+"""Tests for CANopen nodes on a bus: tag values and detection of offline nodes."""
 
 from __future__ import annotations
 
@@ -41,23 +41,23 @@ def drive_network(folder: Path, drive: SimulatedNode, keys: str = "sdo_timeout: 
     return Network(folder, DRIVE.format(keys=keys), drive)
 
 
-def test_objects_are_read_and_the_state_is_heard(tmp_path: Path) -> None:
+def test_objects_are_read_and_nmt_state_is_received(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
     network.run(1.5)
-    shown = network.shown["drive"].now
-    assert of(shown, "status", "velocity", "name") == [0x0250, 0, "Simulated drive"]
-    assert of(shown, "state", "fault", "fault_code") == ["pre-operational", "0x0000 no error", 0]
-    assert shown["temperature"][0] == pytest.approx(25, abs=1)
+    values = network.shown["drive"].now
+    assert of(values, "status", "velocity", "name") == [0x0250, 0, "Simulated drive"]
+    assert of(values, "state", "fault", "fault_code") == ["pre-operational", "0x0000 no error", 0]
+    assert values["temperature"][0] == pytest.approx(25, abs=1)
 
 
 def test_values_are_read_before_anything_else(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
     network.run(0.002)
-    asked = [data[3:8] for identifier, data in network.log if identifier == 0x605]
-    assert asked[:3] == ["41 60", "6c 60", "00 20"]
+    requested = [data[3:8] for identifier, data in network.log if identifier == 0x605]
+    assert requested[:3] == ["41 60", "6c 60", "00 20"]
 
 
-def test_what_pdos_bring_is_not_read(tmp_path: Path) -> None:
+def test_objects_delivered_by_pdo_are_not_polled(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     assert network.write("drive", "state", "start") is None
@@ -68,12 +68,12 @@ def test_what_pdos_bring_is_not_read(tmp_path: Path) -> None:
     assert of(network.shown["drive"].now, "state", "status") == ["operational", 0x0237]
     assert network.shown["drive"].now["velocity"] == (drive[VELOCITY], "good")
     assert drive[VELOCITY] == 1000
-    asked = {data[3:11] for identifier, data in network.log if identifier == 0x605}
-    assert "41 60 00" not in asked or drive[STATUS_WORD] == 0x0237
-    assert "64 60 00" not in asked  # no tag shows the position
+    requested = {data[3:11] for identifier, data in network.log if identifier == 0x605}
+    assert "41 60 00" not in requested or drive[STATUS_WORD] == 0x0237
+    assert "64 60 00" not in requested  # no tag uses the position
 
 
-def test_a_pdo_that_stays_away_is_replaced_by_reading(tmp_path: Path) -> None:
+def test_missing_pdo_falls_back_to_polling(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     network.write("drive", "state", "start")
@@ -81,12 +81,12 @@ def test_a_pdo_that_stays_away_is_replaced_by_reading(tmp_path: Path) -> None:
     drive[STATUS_WORD] = 0x1234
     network.drops = lambda identifier, _data: identifier == 0x185
     network.run(4)
-    assert of(network.shown["drive"].now, "status") == [0x0250]  # as the drive has set it again
+    assert of(network.shown["drive"].now, "status") == [0x0250]  # the drive has reset the value
     assert any(identifier == 0x605 and data.startswith("40 41 60") for identifier, data in network.log)
 
 
-def test_points_are_bad_once_the_heartbeat_is_gone_for_the_consumer_time(tmp_path: Path) -> None:
-    """Field case: nobody noticed that a node's heartbeat had stopped."""
+def test_points_go_bad_after_heartbeat_consumer_time(tmp_path: Path) -> None:
+    """Field case: a node's heartbeat stopped unnoticed."""
     drive = simulated_drive(5, heartbeat_ms=200)
     network = drive_network(tmp_path, drive, "heartbeat: 1s")
     network.run(2)
@@ -96,7 +96,7 @@ def test_points_are_bad_once_the_heartbeat_is_gone_for_the_consumer_time(tmp_pat
     network.run(0.2)
     assert network.reasons == {"drive": "node 5: no heartbeat for 1s"}
     assert {quality for _, quality in network.shown["drive"].now.values()} == {"bad/comm-lost"}
-    network.run(20)  # it would answer, but the configuration wants its heartbeat
+    network.run(20)  # the node would respond to SDOs, but the configuration requires its heartbeat
     assert {quality for _, quality in network.shown["drive"].now.values()} == {"bad/comm-lost"}
     network.drops = lambda _identifier, _data: False
     network.run(1.5)
@@ -104,21 +104,21 @@ def test_points_are_bad_once_the_heartbeat_is_gone_for_the_consumer_time(tmp_pat
     assert network.reasons == {"drive": ""}
 
 
-def test_the_consumer_time_is_learnt(tmp_path: Path) -> None:
+def test_heartbeat_consumer_time_is_learnt(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5, heartbeat_ms=200), "sdo_timeout: 10s")
     network.run(3)
     network.drops = lambda _identifier, _data: True
     network.run(0.5)
     assert of(network.shown["drive"].now, "status") == [0x0250]
     network.run(0.2)
-    assert network.reasons["drive"].startswith("node 5: no heartbeat for 6")  # 600 ms and a little
+    assert network.reasons["drive"].startswith("node 5: no heartbeat for 6")  # slightly over 600 ms
     assert network.reasons["drive"].endswith("0ms")
     assert network.shown["drive"].now["status"] == (None, "bad/comm-lost")
 
 
-def test_a_node_that_its_master_guards_is_not_gone_when_the_master_is(tmp_path: Path) -> None:
+def test_guarded_node_stays_online_when_its_master_stops(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5, heartbeat_ms=0))
-    for state in (b"\x7f", b"\xff") * 5:  # answers to the master, which toggle a bit
+    for state in (b"\x7f", b"\xff") * 5:  # node guarding responses, with the toggle bit
         network._queue.append((0x705, state, 0))
         network.run(0.1)
     network.run(10)
@@ -126,7 +126,7 @@ def test_a_node_that_its_master_guards_is_not_gone_when_the_master_is(tmp_path: 
     assert of(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
 
 
-def test_a_dead_node_blocks_nobody(tmp_path: Path) -> None:
+def test_dead_node_does_not_block_other_nodes(tmp_path: Path) -> None:
     text = """
 devices:
   dead: {link: bus, node: 4, sdo_timeout: 100ms, tags: {status: {at: "0x6041/0:uint16"}}}
@@ -136,24 +136,24 @@ devices:
     network.run(0.05)
     assert of(network.shown["drive"].now, "status") == [0x0250]
     network.run(0.2)
-    assert network.reasons["dead"] == "node 4: it does not answer"
+    assert network.reasons["dead"] == "node 4: no response"
     assert network.shown["dead"].now["status"] == (None, "bad/comm-lost")
     network.requests(4)
     network.run(30)
-    assert 4 <= network.requests(4) <= 14  # a try and an abort every 5 s
+    assert 4 <= network.requests(4) <= 14  # one attempt and one abort every 5 s
     network.nodes.append(simulated_drive(4))
     network.run(6)
     assert of(network.shown["dead"].now, "status") == [0x0250]
 
 
-def test_a_stopped_node_shows_nothing_but_its_state(tmp_path: Path) -> None:
+def test_stopped_node_reports_only_its_state(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
     network.run(1)
     assert network.write("drive", "state", "stop") is None
     network.run(1)
-    shown = network.shown["drive"].now
-    assert shown["state"] == ("stopped", "good")
-    assert shown["status"] == (None, "bad/blocked")
+    values = network.shown["drive"].now
+    assert values["state"] == ("stopped", "good")
+    assert values["status"] == (None, "bad/blocked")
     result = network.write("drive", "target", 5)
     assert result is not None
     assert result.reason == "node 5 is stopped"
@@ -162,15 +162,15 @@ def test_a_stopped_node_shows_nothing_but_its_state(tmp_path: Path) -> None:
     assert network.requests(5) == 0
     network.write("drive", "state", "pre-operational")
     network.run(1.5)
-    assert of(shown, "status") == [0x0250]
+    assert of(values, "status") == [0x0250]
 
 
-def test_nodes_are_started_only_where_the_configuration_says_so(tmp_path: Path) -> None:
+def test_nodes_are_started_only_if_configured(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     network.run(3)
     assert of(network.shown["drive"].now, "state") == ["pre-operational"]
-    assert not [one for one in network.log if one[0] == 0]
+    assert not [frame for frame in network.log if frame[0] == 0]
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive, "start_node: true")
     network.run(2)
@@ -192,7 +192,7 @@ def test_emergencies_are_events_and_faults(tmp_path: Path) -> None:
         "0x8130 life guard or heartbeat error; register: generic, temperature, communication",
     ]
     assert [fault.code for fault in network.faults["drive"]] == ["emcy 4210", "emcy 8130"]
-    network._queue += drive.emergency(0, 0b10001)  # the temperature is right again
+    network._queue += drive.emergency(0, 0b10001)  # the temperature error has cleared
     network.run(0)
     assert [fault.code for fault in network.faults["drive"]] == ["emcy 8130"]
     network._queue += drive.emergency(0, 0)
@@ -201,7 +201,7 @@ def test_emergencies_are_events_and_faults(tmp_path: Path) -> None:
     assert network.shown["drive"].events[-1] == {"fault": "0x0000 no error", "fault_code": 0}
 
 
-def test_a_fault_from_before_the_start_is_known(tmp_path: Path) -> None:
+def test_fault_present_before_startup_is_reported(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     drive.objects[0x1003, 1] = simulated_object("uint32", 0x0007_3210)
     drive.emergency(0x3210, 0b101)
@@ -212,36 +212,36 @@ def test_a_fault_from_before_the_start_is_known(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("is_started", [False, True], ids=["by SDO", "by PDO"])
-def test_a_number_that_is_none_is_no_value(tmp_path: Path, *, is_started: bool) -> None:
-    place = 0x2100, 1
-    node = SimulatedNode(5, {place: simulated_object("float32", float("nan"))}, sent=[[place]])
+def test_nan_gives_bad_quality(tmp_path: Path, *, is_started: bool) -> None:
+    address = 0x2100, 1
+    node = SimulatedNode(5, {address: simulated_object("float32", float("nan"))}, sent=[[address]])
     text = "devices: {tank: {link: bus, node: 5, tags: {level: {at: '0x2100/1:float32'}}}}"
     network = Network(tmp_path, text, node)
     if is_started:
         network._queue.append((0, b"\x01\x05", 0))
     network.run(3)
     assert network.shown["tank"].now == {"level": (None, "bad/invalid")}
-    node[place] = 2.5
+    node[address] = 2.5
     network.run(2)
     assert network.shown["tank"].now == {"level": (2.5, "good")}
 
 
-def test_a_node_says_who_it_is(tmp_path: Path) -> None:
+def test_node_identity_is_reported(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     network.run(1)
-    own = {"product": "0x00000192", "revision": "0x00000001", "serial": "5", "name": "Simulated drive"}
-    assert network.identified == {"drive": (own, "")}
-    drive[0x1018, 1] = 0x1AB  # another one took its place, and the data sheet is for the first
+    identity = {"product": "0x00000192", "revision": "0x00000001", "serial": "5", "name": "Simulated drive"}
+    assert network.identified == {"drive": (identity, "")}
+    drive[0x1018, 1] = 0x1AB  # the node was replaced, and the data sheet describes the old one
     (tmp_path / "drive.eds").write_text("[DeviceInfo]\nVendorNumber=0x59\n[1000]\nDataType=7\n")
     network = drive_network(tmp_path, drive, "eds: drive.eds")
     network.run(1)
     assert network.identified == {
-        "drive": (own | {"vendor": "0x000001AB"}, "its data sheet is for devices of vendor 0x00000059")
+        "drive": (identity | {"vendor": "0x000001AB"}, "its data sheet is for devices from vendor 0x00000059")
     }
 
 
-def test_an_object_that_is_not_there_is_bad_alone(tmp_path: Path) -> None:
+def test_missing_object_affects_only_its_own_tag(tmp_path: Path) -> None:
     text = """
 devices:
   drive:
@@ -255,8 +255,8 @@ devices:
 """
     network = Network(tmp_path, text, simulated_drive(5))
     network.run(5)
-    shown = network.shown["drive"].now
-    assert shown == {
+    values = network.shown["drive"].now
+    assert values == {
         "status": (0x0250, "good"),
         "absent": (None, "bad/no-such-address"),
         "subindex": (None, "bad/no-such-address"),
@@ -275,7 +275,7 @@ devices:
 # Commands
 
 
-def test_a_write_is_confirmed_and_shown_at_once(tmp_path: Path) -> None:
+def test_write_is_confirmed_and_updates_the_tag_immediately(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     network.run(1.001)
@@ -284,7 +284,7 @@ def test_a_write_is_confirmed_and_shown_at_once(tmp_path: Path) -> None:
     assert of(network.shown["drive"].now, "target") == [-1500]
 
 
-def test_a_refusal_of_the_node_says_why(tmp_path: Path) -> None:
+def test_write_rejected_by_node_reports_the_reason(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
     network.run(1)
     result = network.write("drive", "velocity", 5)
@@ -295,32 +295,35 @@ def test_a_refusal_of_the_node_says_why(tmp_path: Path) -> None:
     )
 
 
-def test_a_write_without_a_confirmation_is_unknown(tmp_path: Path) -> None:
+def test_unconfirmed_write_has_unknown_outcome(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
     network.run(1)
     network.drops = lambda identifier, _data: identifier == 0x585
     result = network.write("drive", "target", 5)
     assert result is not None
-    assert (result.outcome.value, result.reason) == ("unknown", "node 5 did not confirm it")
+    assert (result.outcome.value, result.reason) == ("unknown", "node 5 did not confirm the write")
 
 
-def test_a_write_waits_for_room_on_the_bus_until_its_deadline(tmp_path: Path) -> None:
+def test_write_waits_on_full_transmit_queue_until_deadline(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive)
     network.run(1.05)
     network.is_full = True
     result = network.write("drive", "target", 5, within_s=0.5)
     assert result is not None
-    assert (result.outcome.value, result.reason) == ("rejected", "the node could not be asked in time")
+    assert (result.outcome.value, result.reason) == (
+        "rejected",
+        "the request to the node could not be sent in time",
+    )
     network.run(3)
-    assert network.reasons == {}  # the node is not to blame
+    assert network.reasons == {}  # the node is not marked offline
     network.is_full = False
     network.run(2)
     assert drive[TARGET_VELOCITY] == 0
     assert of(network.shown["drive"].now, "status") == [0x0250]
 
 
-def test_a_pdo_takes_the_other_objects_as_they_are(tmp_path: Path) -> None:
+def test_pdo_write_keeps_current_values_of_other_objects(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = drive_network(tmp_path, drive, "write_by: pdo")
     network.write("drive", "state", "start")
@@ -334,29 +337,27 @@ def test_a_pdo_takes_the_other_objects_as_they_are(tmp_path: Path) -> None:
     network.run(1)
     result = network.write("drive", "target", 5)
     assert result is not None
-    assert result.reason == "node 5 takes PDOs only while it is operational"
+    assert result.reason == "node 5 accepts PDOs only while it is operational"
 
 
 @pytest.mark.parametrize(
     ("tag", "value", "why"),
     [
         ("control", 70000, "found 70000, expected 0 to 65535 for uint16"),
-        ("control", 1.5, "found 1.5, expected a whole number for uint16"),
+        ("control", 1.5, "found 1.5, expected an integer for uint16"),
         ("state", "run", "found 'run', expected start, stop, "),
         ("control", 15, ""),
         ("state", "reset", ""),
     ],
 )
-def test_a_value_that_cannot_be_written_is_refused_before(
-    tmp_path: Path, tag: str, value: object, why: str
-) -> None:
+def test_invalid_value_is_rejected_before_sending(tmp_path: Path, tag: str, value: object, why: str) -> None:
     network = drive_network(tmp_path, simulated_drive(5))
-    objection = network.protocol.objection("drive", tag, value)
-    assert objection.startswith(why)
-    assert bool(objection) == bool(why)
+    reason = network.protocol.objection("drive", tag, value)
+    assert reason.startswith(why)
+    assert bool(reason) == bool(why)
 
 
-def test_position_is_heard_at_its_pace(tmp_path: Path) -> None:
+def test_position_is_updated_by_pdo_without_polling(tmp_path: Path) -> None:
     text = (
         'devices: {drive: {link: bus, node: 5, start_node: true, tags: {position: {at: "0x6064/0:int32"}}}}'
     )
@@ -366,11 +367,11 @@ def test_position_is_heard_at_its_pace(tmp_path: Path) -> None:
     network.run(3)
     network.requests(5)
     network.run(10)
-    assert network.requests(5) == 0  # each of its heartbeats brings a PDO
+    assert network.requests(5) == 0  # the node sends a PDO with every heartbeat
     assert of(network.shown["drive"].now, "position") == [drive[POSITION]]
 
 
-def test_a_node_is_read_when_somebody_asks_whatever_its_scan_says(tmp_path: Path) -> None:
+def test_read_now_reads_node_regardless_of_scan_rate(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     text = "scan: {slow: 1h}\n" + DRIVE.format(keys="defaults: {scan: slow}")
     network = Network(tmp_path, text, drive)
@@ -383,16 +384,16 @@ def test_a_node_is_read_when_somebody_asks_whatever_its_scan_says(tmp_path: Path
     assert network.shown["drive"].now["target"] == (700, "good")
 
 
-def test_a_node_that_is_gone_is_asked_when_somebody_wants_it(tmp_path: Path) -> None:
+def test_read_now_retries_offline_node(tmp_path: Path) -> None:
     network = drive_network(tmp_path, simulated_drive(5, heartbeat_ms=0))
     network.run(1)
     network.drops = lambda _identifier, _data: True
     network.run(5)
-    assert network.reasons["drive"] == "node 5: it does not answer"
+    assert network.reasons["drive"] == "node 5: no response"
     del network.reasons["drive"]
     network.protocol.read_now("drive", network.clock.now_ns)
     network.run(0.2)
-    assert network.reasons == {"drive": "node 5: it does not answer"}, "whoever asked is told"
+    assert network.reasons == {"drive": "node 5: no response"}, "whoever asked is told"
     network.drops = lambda _identifier, _data: False
     network.protocol.read_now("drive", network.clock.now_ns)
     network.run(0.2)

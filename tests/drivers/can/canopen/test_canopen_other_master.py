@@ -1,4 +1,6 @@
-"""A PLC configures and starts the nodes that the gateway reads: it is not disturbed, no value is wrong."""
+"""Tests for sharing nodes with a PLC that configures and starts them: the gateway does not interfere and
+reports no wrong values.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,7 @@ def frame(text: str) -> bytes:
     ],
     ids=["read", "write", "read a text", "write a text", "refused", "given up"],
 )
-def test_the_channel_is_free_when_its_transfer_has_ended(frames: str) -> None:
+def test_sdo_channel_is_free_after_other_client_finishes(frames: str) -> None:
     other, now_ns = OtherClient(), 0
     sides = [
         (part[0], frame(part[1:])) for part in frames.replace(">", "\n>").replace("<", "\n<").split("\n")[1:]
@@ -59,7 +61,7 @@ def test_the_channel_is_free_when_its_transfer_has_ended(frames: str) -> None:
         assert other.free_ns == (now_ns if number == len(sides) else now_ns + SILENCE_NS)
 
 
-def test_a_node_that_was_configured_anew_is_read_right(tmp_path: Path) -> None:
+def test_reconfigured_node_is_read_correctly(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = Network(tmp_path, DEVICE, drive)
     network._queue.append(START)
@@ -67,33 +69,33 @@ def test_a_node_that_was_configured_anew_is_read_right(tmp_path: Path) -> None:
     drive[STATUS_WORD], drive[VELOCITY] = 0x0250, 0
     network._queue.append((0, b"\x80\x05", 0))
     network.run(1)
-    # Now the PLC has it send the velocity first, and starts it.
+    # The PLC remaps the PDO so that the velocity comes first, then starts the node.
     for number, entry in ((1, 0x606C_0020), (2, 0x6041_0010)):
         drive.objects[0x1A00, number] = simulated_object("uint32", entry)
     drive._sent = ((VELOCITY, STATUS_WORD), *drive._sent[1:])
-    shown: set[object] = set()
+    statuses: set[object] = set()
     network._queue.append(START)
     for _ in range(300):
         network.run(0.01)
-        shown.add(network.shown["drive"].now["status"])
-    assert shown == {(0x0250, "good")}
+        statuses.add(network.shown["drive"].now["status"])
+    assert statuses == {(0x0250, "good")}
     assert of(network.shown["drive"].now, "velocity") == [0]
 
 
 def test_a_transfer_of_the_plc_is_not_disturbed(tmp_path: Path) -> None:
     network = Network(tmp_path, DEVICE, simulated_drive(5))
     network.run(1)
-    plc = frame("21 00 20 01 08 00 00 00")  # begins to write a long value, and takes its time
+    plc = frame("21 00 20 01 08 00 00 00")  # the PLC starts a segmented write and then pauses
     network._queue.append((0x605, plc, 0))
     network.run(0)
     network.log.clear()
     network.run(0.9)
     assert network.requests(5) == 0
-    network.run(1)  # it has given up
+    network.run(1)  # the PLC's transfer has timed out
     assert network.requests(5) > 10
 
 
-def test_a_node_that_starts_belongs_to_the_plc_first(tmp_path: Path) -> None:
+def test_plc_gets_first_access_to_a_booting_node(tmp_path: Path) -> None:
     drive = simulated_drive(5)
     network = Network(tmp_path, DEVICE, drive)
     network.run(1)

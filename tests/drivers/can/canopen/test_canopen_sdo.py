@@ -1,4 +1,4 @@
-"""Service data objects: our client and our server, against the standard's frames and each other."""
+"""Tests for the SDO client and server, against the frames in the standard and against each other."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ def client() -> SdoClient:
     return SdoClient(timeout_ns=SECOND)
 
 
-def sent(one: SdoClient) -> list[str]:
-    return [data.hex(" ") for data in one.to_send()]
+def sent(sdo: SdoClient) -> list[str]:
+    return [data.hex(" ") for data in sdo.to_send()]
 
 
 class Objects:
-    """The objects of a simulated node."""
+    """Object dictionary of a simulated node."""
 
     def __init__(self, values: dict[tuple[int, int], bytes]) -> None:
         self.values = values
@@ -43,107 +43,107 @@ class Objects:
         self.values[index, subindex] = value
 
 
-def finish(one: SdoClient, objects: Objects) -> SdoResult:
-    """Carry frames between both until the transfer has ended."""
+def finish(sdo: SdoClient, objects: Objects) -> SdoResult:
+    """Relay frames between client and server until the transfer ends."""
     while True:
-        for data in one.to_send():
-            answer = objects.server.receive(data)
-            assert answer is not None
-            result = one.receive(answer, 0)
+        for data in sdo.to_send():
+            response = objects.server.receive(data)
+            assert response is not None
+            result = sdo.receive(response, 0)
             if result is not None:
                 return result
 
 
-# Frames as CiA 301 §7.2.4.3 has them
+# Frames as specified in CiA 301 §7.2.4.3
 
 
-def test_a_short_value_is_read_with_one_answer() -> None:
-    one = client()
-    one.read(0x6041, 0, 0)
-    assert sent(one) == ["40 41 60 00 00 00 00 00"]
-    result = one.receive(frame("4b 41 60 00 37 02 00 00"), 1)
+def test_short_value_is_read_with_one_response() -> None:
+    sdo = client()
+    sdo.read(0x6041, 0, 0)
+    assert sent(sdo) == ["40 41 60 00 00 00 00 00"]
+    result = sdo.receive(frame("4b 41 60 00 37 02 00 00"), 1)
     assert result == SdoResult(index=0x6041, subindex=0, data=b"\x37\x02")
-    assert not one.is_busy
-    assert one.deadline_ns() is None
+    assert not sdo.is_busy
+    assert sdo.deadline_ns() is None
 
 
-def test_an_answer_without_its_size_has_four_bytes() -> None:
-    one = client()
-    one.read(0x1000, 0, 0)
-    result = one.receive(frame("42 00 10 00 92 01 02 00"), 1)
+def test_response_without_size_has_four_bytes() -> None:
+    sdo = client()
+    sdo.read(0x1000, 0, 0)
+    result = sdo.receive(frame("42 00 10 00 92 01 02 00"), 1)
     assert result is not None
     assert result.data == frame("92 01 02 00")
 
 
 def test_a_text_comes_in_segments_with_an_alternating_toggle() -> None:
-    one = client()
-    one.read(0x1008, 0, 0)
-    one.to_send()
-    assert one.receive(frame("41 08 10 00 0a 00 00 00"), 1) is None
-    assert sent(one) == ["60 00 00 00 00 00 00 00"]
-    assert one.receive(frame("00") + b"Pump dr", 2) is None
-    assert sent(one) == ["70 00 00 00 00 00 00 00"]
-    result = one.receive(frame("19") + b"ive\0\0\0\0", 3)
+    sdo = client()
+    sdo.read(0x1008, 0, 0)
+    sdo.to_send()
+    assert sdo.receive(frame("41 08 10 00 0a 00 00 00"), 1) is None
+    assert sent(sdo) == ["60 00 00 00 00 00 00 00"]
+    assert sdo.receive(frame("00") + b"Pump dr", 2) is None
+    assert sent(sdo) == ["70 00 00 00 00 00 00 00"]
+    result = sdo.receive(frame("19") + b"ive\0\0\0\0", 3)
     assert result is not None
     assert result.data == b"Pump drive"
 
 
 def test_a_long_value_is_written_in_segments() -> None:
-    one = client()
-    one.write(0x2000, 1, b"setpoint", 0)
-    assert sent(one) == ["21 00 20 01 08 00 00 00"]
-    assert one.receive(frame("60 00 20 01 00 00 00 00"), 1) is None
-    assert sent(one) == ["00 73 65 74 70 6f 69 6e"]
-    assert one.receive(frame("20 00 00 00 00 00 00 00"), 2) is None
-    assert sent(one) == ["1d 74 00 00 00 00 00 00"]
-    assert one.receive(frame("30 00 00 00 00 00 00 00"), 3) == SdoResult(index=0x2000, subindex=1)
+    sdo = client()
+    sdo.write(0x2000, 1, b"setpoint", 0)
+    assert sent(sdo) == ["21 00 20 01 08 00 00 00"]
+    assert sdo.receive(frame("60 00 20 01 00 00 00 00"), 1) is None
+    assert sent(sdo) == ["00 73 65 74 70 6f 69 6e"]
+    assert sdo.receive(frame("20 00 00 00 00 00 00 00"), 2) is None
+    assert sent(sdo) == ["1d 74 00 00 00 00 00 00"]
+    assert sdo.receive(frame("30 00 00 00 00 00 00 00"), 3) == SdoResult(index=0x2000, subindex=1)
 
 
-def test_a_refusal_says_why() -> None:
-    one = client()
-    one.write(0x6041, 0, b"\x01\x00", 0)
-    assert sent(one) == ["2b 41 60 00 01 00 00 00"]
-    result = one.receive(frame("80 41 60 00 02 00 01 06"), 1)
+def test_abort_from_node_reports_the_reason() -> None:
+    sdo = client()
+    sdo.write(0x6041, 0, b"\x01\x00", 0)
+    assert sent(sdo) == ["2b 41 60 00 01 00 00 00"]
+    result = sdo.receive(frame("80 41 60 00 02 00 01 06"), 1)
     assert result is not None
     assert result.is_refused
     assert result.reason == "the object is read-only (0x06010002)"
 
 
-# What goes wrong
+# Error handling
 
 
-def test_silence_ends_a_transfer_and_tells_the_node() -> None:
-    one = client()
-    one.read(0x6041, 0, 0)
-    one.to_send()
-    assert one.deadline_ns() == SECOND
-    assert one.on_deadline(SECOND - 1) is None
-    result = one.on_deadline(SECOND)
+def test_timeout_ends_transfer_and_sends_abort() -> None:
+    sdo = client()
+    sdo.read(0x6041, 0, 0)
+    sdo.to_send()
+    assert sdo.deadline_ns() == SECOND
+    assert sdo.on_deadline(SECOND - 1) is None
+    result = sdo.on_deadline(SECOND)
     assert result is not None
     assert result.is_silent
     assert not result.is_refused
-    assert sent(one) == ["80 41 60 00 00 00 04 05"]
+    assert sent(sdo) == ["80 41 60 00 00 00 04 05"]
 
 
-def test_a_late_answer_is_not_taken_for_another_object() -> None:
-    one = client()
-    one.read(0x6041, 0, 0)
-    one.on_deadline(SECOND)
-    one.read(0x6064, 0, SECOND)
-    assert one.receive(frame("4b 41 60 00 37 02 00 00"), SECOND) is None
-    assert one.receive(frame("80 41 60 00 00 00 02 06"), SECOND) is None
-    result = one.receive(frame("43 64 60 00 01 00 00 00"), SECOND)
+def test_late_response_is_not_matched_to_another_object() -> None:
+    sdo = client()
+    sdo.read(0x6041, 0, 0)
+    sdo.on_deadline(SECOND)
+    sdo.read(0x6064, 0, SECOND)
+    assert sdo.receive(frame("4b 41 60 00 37 02 00 00"), SECOND) is None
+    assert sdo.receive(frame("80 41 60 00 00 00 02 06"), SECOND) is None
+    result = sdo.receive(frame("43 64 60 00 01 00 00 00"), SECOND)
     assert result is not None
     assert result.data == frame("01 00 00 00")
 
 
-def test_a_frame_delivered_twice_changes_nothing() -> None:
-    one = client()
-    one.read(0x1008, 0, 0)
+def test_duplicate_frame_is_ignored() -> None:
+    sdo = client()
+    sdo.read(0x1008, 0, 0)
     for data in ("41 08 10 00 0a 00 00 00", "00 50 75 6d 70 20 64 72"):
-        assert one.receive(frame(data), 1) is None
-        assert one.receive(frame(data), 1) is None
-    result = one.receive(frame("19 69 76 65 00 00 00 00"), 2)
+        assert sdo.receive(frame(data), 1) is None
+        assert sdo.receive(frame(data), 1) is None
+    result = sdo.receive(frame("19 69 76 65 00 00 00 00"), 2)
     assert result is not None
     assert result.data == b"Pump drive"
 
@@ -160,52 +160,52 @@ def test_a_frame_delivered_twice_changes_nothing() -> None:
         (["41 08 10 00 0a 00 00 00", "20 00 00 00 00 00 00 00"], AbortCode.COMMAND),
     ],
 )
-def test_a_wrong_answer_aborts_the_transfer(answers: list[str], code: AbortCode) -> None:
-    one = client()
-    one.read(0x1008, 0, 0)
-    results = [one.receive(frame(answer), 1) for answer in answers]
+def test_invalid_response_aborts_the_transfer(answers: list[str], code: AbortCode) -> None:
+    sdo = client()
+    sdo.read(0x1008, 0, 0)
+    results = [sdo.receive(frame(response), 1) for response in answers]
     assert results[:-1] == [None] * (len(answers) - 1)
     assert results[-1] == SdoResult(index=0x1008, subindex=0, abort=code)
-    assert one.to_send()[-1] == frame("80 08 10 00") + code.to_bytes(4, "little")
-    one.read(0x1008, 0, 2)  # the next one works
+    assert sdo.to_send()[-1] == frame("80 08 10 00") + code.to_bytes(4, "little")
+    sdo.read(0x1008, 0, 2)  # the next transfer can start
 
 
 def test_one_transfer_at_a_time() -> None:
-    one = client()
-    one.read(0x1008, 0, 0)
+    sdo = client()
+    sdo.read(0x1008, 0, 0)
     with pytest.raises(LocalProtocolError):
-        one.write(0x1008, 0, b"", 0)
+        sdo.write(0x1008, 0, b"", 0)
 
 
 # Client and server
 
 
 @given(st.binary(max_size=70))
-def test_what_is_written_is_read_back(value: bytes) -> None:
-    objects, one = Objects({}), client()
-    one.write(0x2000, 3, value, 0)
-    assert finish(one, objects) == SdoResult(index=0x2000, subindex=3)
+def test_written_value_is_read_back(value: bytes) -> None:
+    objects, sdo = Objects({}), client()
+    sdo.write(0x2000, 3, value, 0)
+    assert finish(sdo, objects) == SdoResult(index=0x2000, subindex=3)
     assert objects.values == {(0x2000, 3): value}
-    one.read(0x2000, 3, 0)
-    assert finish(one, objects).data == value
+    sdo.read(0x2000, 3, 0)
+    assert finish(sdo, objects).data == value
 
 
-def test_the_server_refuses_what_it_does_not_have() -> None:
-    objects, one = Objects({}), client()
-    one.read(0x2000, 3, 0)
-    assert finish(one, objects).abort == AbortCode.NO_OBJECT
+def test_server_aborts_on_unknown_object_or_command() -> None:
+    objects, sdo = Objects({}), client()
+    sdo.read(0x2000, 3, 0)
+    assert finish(sdo, objects).abort == AbortCode.NO_OBJECT
     assert objects.server.receive(frame("a0 00 20 03 7f 00 00 00")) == frame("80 00 20 03 01 00 04 05")
 
 
 @given(st.lists(st.binary(max_size=9), max_size=30))
-def test_any_frames_at_all_end_in_a_result(frames: list[bytes]) -> None:
-    objects, one = Objects({(0x1008, 0): b"Pump drive"}), client()
+def test_arbitrary_frames_do_not_raise(frames: list[bytes]) -> None:
+    objects, sdo = Objects({(0x1008, 0): b"Pump drive"}), client()
     for data in frames:
-        if not one.is_busy:
-            one.read(0x1008, 0, 0)
-        one.receive(data, 0)
+        if not sdo.is_busy:
+            sdo.read(0x1008, 0, 0)
+        sdo.receive(data, 0)
         objects.server.receive(data)
-        one.to_send()
+        sdo.to_send()
 
 
 # Data types
@@ -228,7 +228,7 @@ def test_any_frames_at_all_end_in_a_result(frames: list[bytes]) -> None:
         ("bytes", b"\x00\x01", "00 01"),
     ],
 )
-def test_values_and_their_bytes(name: str, value: object, data: str) -> None:
+def test_values_are_encoded_and_decoded(name: str, value: object, data: str) -> None:
     kind = DATA_TYPES[name]
     assert kind.encode(value) == frame(data)
     assert kind.decode(frame(data)) == value
@@ -240,24 +240,24 @@ def test_values_and_their_bytes(name: str, value: object, data: str) -> None:
     [("uint8", 256), ("uint8", -1), ("int8", 128), ("uint16", 1.5), ("uint8", "7"), ("string", 7),
      ("uint8", float("nan")), ("float32", 1e300), ("string", "漢"), ("int16", None)],
 )  # fmt: skip
-def test_a_value_that_does_not_fit_is_refused(name: str, value: object) -> None:
+def test_value_that_does_not_fit_its_type_is_rejected(name: str, value: object) -> None:
     with pytest.raises(ValueError, match=r"found .*, expected"):
         DATA_TYPES[name].encode(value)
 
 
-def test_too_few_bytes_are_no_value() -> None:
+def test_too_few_bytes_are_rejected() -> None:
     with pytest.raises(ValueError, match="1 bytes for a uint16"):
         DATA_TYPES["uint16"].decode(b"\x01")
-    assert DATA_TYPES["uint16"].decode(b"\x01\x02\x00\x00") == 0x0201  # devices fill up to four
+    assert DATA_TYPES["uint16"].decode(b"\x01\x02\x00\x00") == 0x0201  # devices pad to four bytes
 
 
 @pytest.mark.parametrize("data", [b"D\xfcse", "Düse".encode(), b"D\xfcse\0\0\xff"])
-def test_texts_are_read_as_devices_send_them(data: bytes) -> None:
+def test_strings_are_decoded_from_device_encodings(data: bytes) -> None:
     assert DATA_TYPES["string"].decode(data) == "Düse"
 
 
 @pytest.mark.interop
-def test_codes_and_types_are_those_of_another_stack() -> None:
+def test_abort_codes_and_types_match_the_canopen_package() -> None:
     datatypes = pytest.importorskip("canopen.objectdictionary.datatypes")
     exceptions = pytest.importorskip("canopen.sdo.exceptions")
     names = {"bool": "BOOLEAN", "string": "VISIBLE_STRING", "unicode": "UNICODE_STRING"}

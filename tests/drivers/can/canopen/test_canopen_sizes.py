@@ -1,4 +1,4 @@
-"""An object that is wider than its tag's type is never truncated and shown as good."""
+"""An object wider than its tag's type is never truncated and reported with good quality."""
 
 import pytest
 

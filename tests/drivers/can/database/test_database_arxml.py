@@ -1,4 +1,6 @@
-"""ARXML files with a faulty message: it alone is left out, and told with the line of what is wrong."""
+"""Tests for ARXML files: only the invalid message is skipped, and it is reported with the line
+of the error.
+"""
 
 import pytest
 
@@ -20,7 +22,7 @@ def named(tag, name, *inside):
 
 
 def system():
-    """Three messages of a signal each."""
+    """Return an ARXML file with three messages of one signal each."""
     triggerings = [
         named(
             "CAN-FRAME-TRIGGERING",
@@ -83,9 +85,11 @@ def read(text):
     return read_database(text.encode(), "car.arxml")
 
 
-def test_a_whole_file():
+def test_valid_file_is_parsed():
     database = read(system())
-    assert [(one.name, one.identifier, one.signals[0].length) for one in database.messages] == [
+    assert [
+        (message.name, message.identifier, message.signals[0].length) for message in database.messages
+    ] == [
         ("Engine", 16, 8),
         ("Gearbox", 17, 9),
         ("Brake", 18, 10),
@@ -101,17 +105,17 @@ def test_a_whole_file():
         (">/Pdus/GearboxPdu<", ">/Pdus/Nowhere<"),
     ],
 )
-def test_one_faulty_message_costs_only_itself(old, new):
+def test_only_the_invalid_message_is_skipped(old, new):
     text = system()
     assert old in text
     text = text.replace(old, new)
     database = read(text)
     assert list(database.by_name) == ["Engine", "Brake"]
-    (fault,) = database.problems
+    (problem,) = database.problems
     line = text[: text.index(new)].count("\n") + 1
-    assert (fault.place, fault.about, fault.is_warning) == (f"car.arxml:{line}", "Gearbox", False)
+    assert (problem.place, problem.about, problem.is_warning) == (f"car.arxml:{line}", "Gearbox", False)
 
 
-def test_a_file_of_which_nothing_can_be_read_is_refused_with_its_line():
+def test_unparsable_file_is_rejected_with_line_number():
     with pytest.raises(ConfigError, match=r"^car\.arxml:\d+: ARXML"):
         read(system()[:-30])

@@ -1,4 +1,4 @@
-"""DBC files as people have them: what is faulty in them is left out and told by its line."""
+"""Tests for real-world DBC files: invalid parts are skipped and reported with their line numbers."""
 
 import pytest
 
@@ -45,7 +45,7 @@ VAL_ 291 Running 0 "off" 1 "on" ;
 
 
 def faults(text):
-    return [str(one) for one in read_dbc(text, "engine.dbc").problems]
+    return [str(problem) for problem in read_dbc(text, "engine.dbc").problems]
 
 
 def changed(old, new):
@@ -53,7 +53,7 @@ def changed(old, new):
     return ENGINE.replace(old, new, 1)
 
 
-def test_a_whole_file():
+def test_valid_file_is_parsed():
     database = read_dbc(ENGINE, "engine.dbc")
     engine, eec1 = database.messages
     assert database.problems == ()
@@ -111,11 +111,11 @@ def test_a_whole_file():
         ),
     ],
 )
-def test_a_faulty_part_is_left_out_and_the_others_work(old, new, left_out, said):
+def test_invalid_part_is_skipped_and_the_rest_is_loaded(old, new, left_out, said):
     database = read_dbc(changed(old, new), "engine.dbc")
-    fault = next(one for one in database.problems if one.about)
-    assert (fault.about, fault.is_warning) == (left_out, False)
-    assert str(fault).startswith(said)
+    problem = next(candidate for candidate in database.problems if candidate.about)
+    assert (problem.about, problem.is_warning) == (left_out, False)
+    assert str(problem).startswith(said)
     assert "EEC1" in database.by_name
     message, _, signal = left_out.partition(".")
     if signal:
@@ -130,33 +130,37 @@ def test_a_faulty_part_is_left_out_and_the_others_work(old, new, left_out, said)
     [
         ("16|8@1+ (1,-40)", "8|8@1+ (1,-40)", "engine.dbc:15: found Temperature, whose bits overlap Speed"),
         ("Engine: 8", "Engine: 2", "engine.dbc:15: found Temperature, which ends in byte 3"),
-        ("VAL_ 291 Running", "VAL_ 291 Walking", "engine.dbc:34: found values of a signal Walking"),
+        (
+            "VAL_ 291 Running",
+            "VAL_ 291 Walking",
+            "engine.dbc:34: found a value table for the unknown signal Walking",
+        ),
         ("BU_: ECU HMI", "BU_: ECU HMI\n(hello there", "engine.dbc:12: found '(hello there'"),
         ('BA_ "SPN" SG_', 'BA_ "SPN SG_', "engine.dbc:32: found"),
     ],
 )
-def test_what_works_all_the_same_is_a_warning(old, new, said):
+def test_harmless_problem_is_a_warning(old, new, said):
     database = read_dbc(changed(old, new), "engine.dbc")
-    assert {len(one.signals) for one in database.messages} == {3, 1}
-    assert all(one.is_warning for one in database.problems)
-    assert any(str(one).startswith(said) for one in database.problems), database.problems
+    assert {len(message.signals) for message in database.messages} == {3, 1}
+    assert all(problem.is_warning for problem in database.problems)
+    assert any(str(problem).startswith(said) for problem in database.problems), database.problems
 
 
-def test_nodes_each_on_a_line():
+def test_nodes_may_be_listed_one_per_line():
     assert faults(changed("BU_: ECU HMI", "BU_:\n\tECU\n\tHMI")) == []
 
 
-def test_names_that_begin_with_a_digit_are_names():
+def test_names_may_start_with_a_digit():
     text = changed("Speed :", "2ndSpeed :").replace("291 Speed", "291 2ndSpeed")
     assert read_dbc(text, "engine.dbc").by_name["Engine"].signals[0].name == "2ndSpeed"
     assert faults(text) == []
 
 
-def test_j1939_by_the_kind_of_the_file_alone():
+def test_j1939_is_detected_from_protocol_type_alone():
     text = "\n".join(line for line in ENGINE.splitlines() if "VFrameFormat" not in line)
     assert not read_dbc(text, "engine.dbc").is_j1939
     database = read_dbc(text + '\nBA_DEF_ "ProtocolType" STRING ;\nBA_ "ProtocolType" "J1939";', "engine.dbc")
-    assert [one.is_j1939 for one in database.messages] == [False, True]
+    assert [message.is_j1939 for message in database.messages] == [False, True]
 
 
 @pytest.mark.parametrize(
@@ -164,32 +168,32 @@ def test_j1939_by_the_kind_of_the_file_alone():
     [("utf-8", b""), ("utf-8", b"\xef\xbb\xbf"), ("cp1252", b""), ("utf-16", b""), ("utf-16-le", b"")],
 )
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-def test_every_encoding_and_every_end_of_line(encoding, mark, end):
+def test_all_encodings_and_line_endings_are_read(encoding, mark, end):
     data = mark + ENGINE.replace("\n", end).encode(encoding)
-    found, expected = read_database(data, "engine.dbc"), read_dbc(ENGINE, "engine.dbc")
-    assert found.problems == ()
-    assert found.messages == expected.messages
+    database, expected = read_database(data, "engine.dbc"), read_dbc(ENGINE, "engine.dbc")
+    assert database.problems == ()
+    assert database.messages == expected.messages
 
 
-def test_what_is_no_database_is_refused_by_name(tmp_path):
+def test_non_database_file_is_rejected_with_its_name(tmp_path):
     with pytest.raises(ConfigError, match=r"^notes\.dbc: found 'Dear colleague', expected a CAN database"):
         read_database(b"Dear colleague", "notes.dbc")
     with pytest.raises(ConfigError, match="No such file"):
         load_databases([tmp_path / "gone.dbc"])
 
 
-def test_of_two_messages_with_one_name_the_first_counts(tmp_path):
+def test_first_of_two_messages_with_same_name_is_used(tmp_path):
     for name, length in (("a.dbc", 1), ("b.dbc", 2)):
         (tmp_path / name).write_text(f"BO_ 1 Same: {length} X\n")
     database = load_databases([tmp_path / "a.dbc", tmp_path / "b.dbc"])
     assert database.by_name["Same"].length == 1
-    (told,) = map(str, database.problems)
-    assert told.startswith(
-        "b.dbc:1: found the message Same again, which is in a.dbc:1, too, expected each name"
+    (problem,) = map(str, database.problems)
+    assert problem.startswith(
+        "b.dbc:1: found a second message Same (the first is at a.dbc:1), expected unique names"
     )
 
 
-def test_a_faulty_message_of_a_kcd_file_is_left_out():
+def test_invalid_kcd_message_is_skipped():
     text = """<NetworkDefinition xmlns="http://kayak.2codeornot2code.org/1.0"><Document/>
     <Bus name="Motor">
       <Message id="0x10" name="Good" length="2"><Signal name="Speed" offset="0" length="16"/></Message>
@@ -199,6 +203,6 @@ def test_a_faulty_message_of_a_kcd_file_is_left_out():
     </Bus></NetworkDefinition>"""
     pytest.importorskip("cantools")
     database = read_database(text.encode(), "motor.kcd")
-    assert [(one.name, one.place) for one in database.messages] == [("Good", "motor.kcd:3")]
-    (fault,) = database.problems
-    assert (fault.place, fault.about) == ("motor.kcd:4", "Wrong")
+    assert [(message.name, message.place) for message in database.messages] == [("Good", "motor.kcd:3")]
+    (problem,) = database.problems
+    assert (problem.place, problem.about) == ("motor.kcd:4", "Wrong")

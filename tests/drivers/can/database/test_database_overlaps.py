@@ -18,11 +18,14 @@ SELECTIONS = st.none() | st.builds(
 @settings(max_examples=50)
 @given(st.lists(st.tuples(st.integers(0, 12), SELECTIONS), max_size=10))
 def test_the_first_overlapping_signal_is_found(specs: list[tuple[int, Selection | None]]) -> None:
-    signals = [Signal(name=f"s{n}", start=at, length=3, selection=one) for n, (at, one) in enumerate(specs)]
+    signals = [
+        Signal(name=f"s{n}", start=at, length=3, selection=selection)
+        for n, (at, selection) in enumerate(specs)
+    ]
     used = overlaps.UsedBits()
     for number, signal in enumerate(signals):
-        shared = (one for one in signals[:number] if bits_of(one) & bits_of(signal))
-        expected = next((one for one in shared if overlaps._are_together(one, signal)), None)
+        shared = (other for other in signals[:number] if bits_of(other) & bits_of(signal))
+        expected = next((other for other in shared if overlaps._are_together(other, signal)), None)
         assert used.add(signal, bits_of(signal)) == expected
 
 

@@ -1,4 +1,4 @@
-"""SYM files of format 5, as PCAN Symbol Editor and canmatrix write them."""
+"""Tests for version 5 SYM files, as written by PCAN Symbol Editor and canmatrix."""
 
 import pytest
 
@@ -50,7 +50,7 @@ def test_a_file_of_version_5_is_read(newline: str) -> None:
     assert compile_decoder(pages, ["High"])(bytes.fromhex("0a05")) == ((10,), 0)
 
 
-def test_a_faulty_message_is_left_out_and_named_with_its_line() -> None:
+def test_invalid_message_is_skipped_and_reported_with_its_line() -> None:
     database = read_database(VERSION_5.replace("Gear 16,2", "Gear 16;2").encode(), "drive.sym")
     assert [message.name for message in database.messages] == ["Pages"]
-    assert [(fault.place, fault.about) for fault in database.problems] == [("drive.sym:16", "Status")]
+    assert [(problem.place, problem.about) for problem in database.problems] == [("drive.sym:16", "Status")]

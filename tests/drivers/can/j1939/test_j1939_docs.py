@@ -1,4 +1,4 @@
-"""The examples of the page about J1939 work."""
+"""Tests for the examples in the J1939 README."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PAGE = (Path(__file__).parents[4] / "drivers/can/j1939/README.md").read_text()
 
 
 def column(heading: str) -> list[str]:
-    """The code in the first column of a table."""
+    """Return the code spans in the first column of the table with this heading."""
     table = PAGE.partition(f"| {heading} |")[2].partition("\n\n")[0].replace("\\|", "¦")
     cells = [line.split("|")[1] for line in table.splitlines()[2:]]
     return [text.replace("¦", "|") for cell in cells for text in re.findall("`([^`]+)`", cell)]
@@ -28,11 +28,11 @@ def test_the_first_example_reads_an_engine() -> None:
     assert bench.problems == []
     bench.wait(S)
     bench.receive("0CF00400 F0FF7D803EFFFFFF\n18FEEF00 FFFFFF6EFFFFFFFF\n18FECA00 10FF64000103FFFF")
-    shown = bench.devices["engine"].now
-    assert [shown[tag][0] for tag in ("speed", "oil", "stop")] == [2000.0, 440.0, True]
+    values = bench.devices["engine"].now
+    assert [values[tag][0] for tag in ("speed", "oil", "stop")] == [2000.0, 440.0, True]
 
 
-def test_addresses_and_devices_are_known() -> None:
+def test_documented_addresses_and_device_keys_are_valid() -> None:
     forms = column("`at`")
     assert len(forms) == 23
     assert {parse_address(form).protocol for form in forms} == {"j1939", "signals"}
@@ -42,6 +42,6 @@ def test_addresses_and_devices_are_known() -> None:
     assert J1939DeviceKeys(name="engine@0x00").is_j1939
 
 
-def test_the_table_has_as_many_parameters_as_the_page_says() -> None:
+def test_documented_parameter_count_matches_the_table() -> None:
     count = sum(len(message.signals) for message in common_parameters().messages)
     assert f"has {count} common ones" in " ".join(PAGE.split())

@@ -1,4 +1,4 @@
-"""Addresses and NAMEs on J1939: how the gateway gets its own, and finds those of others."""
+"""Tests for J1939 addresses and NAMEs: claiming the gateway's address and tracking those of other nodes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ FIXED = OWN & ~ARBITRARY_ADDRESS
 
 
 def claims(frames: list[Frame]) -> list[tuple[int, int]]:
-    """(address, NAME) of each claim."""
+    """Return (address, NAME) for each address claim in `frames`."""
     return [
         (split(identifier).source, int.from_bytes(data, "little"))
         for identifier, data, _time in frames
@@ -32,7 +32,7 @@ def opened(name: int = OWN, address: int = 0xF9) -> AddressClaim:
     return claim
 
 
-def test_it_asks_who_is_there_and_has_its_address_after_250_ms() -> None:
+def test_requests_claims_and_owns_address_after_250_ms() -> None:
     claim = opened()
     frames = claim.to_send()
     assert [f"{identifier & 0x1FFFFFFF:08X} {data.hex().upper()}" for identifier, data, _ in frames] == [
@@ -45,8 +45,8 @@ def test_it_asks_who_is_there_and_has_its_address_after_250_ms() -> None:
     assert claim.address == 0xF9
 
 
-def test_an_echo_of_the_own_claim_is_no_conflict() -> None:
-    """A node that answers it sends ten thousand frames in some seconds."""
+def test_echo_of_own_claim_is_not_a_conflict() -> None:
+    """A node that responds to its own echo sends ten thousand frames within seconds."""
     claim = opened()
     sent = 0
     for now_ns in range(0, 6000 * MS, MS):
@@ -66,7 +66,7 @@ def test_an_echo_of_the_own_claim_is_no_conflict() -> None:
 
 
 @pytest.mark.parametrize("before_ns", [0, 300 * MS])
-def test_it_defends_its_address_against_a_higher_name(before_ns: int) -> None:
+def test_address_is_defended_against_higher_name(before_ns: int) -> None:
     claim = opened()
     claim.on_deadline(300 * MS)
     claim.to_send()
@@ -75,7 +75,7 @@ def test_it_defends_its_address_against_a_higher_name(before_ns: int) -> None:
     assert claim.address == 0xF9
 
 
-def test_it_defends_itself_at_most_50_times_a_second() -> None:
+def test_address_is_defended_at_most_50_times_per_second() -> None:
     claim = opened()
     sent = 0
     for now_ns in range(0, 1000 * MS, MS):
@@ -85,7 +85,7 @@ def test_it_defends_itself_at_most_50_times_a_second() -> None:
     assert 45 <= sent <= 51
 
 
-def test_it_gives_way_to_a_lower_name_and_takes_a_free_address() -> None:
+def test_yields_to_lower_name_and_claims_free_address() -> None:
     claim = opened()
     claim.on_deadline(300 * MS)
     claim.to_send()
@@ -96,7 +96,7 @@ def test_it_gives_way_to_a_lower_name_and_takes_a_free_address() -> None:
     assert claim.address == 0x82
 
 
-def test_where_it_may_take_no_other_address_it_says_so_once_and_is_silent() -> None:
+def test_fixed_address_conflict_sends_cannot_claim_once() -> None:
     claim = opened(FIXED)
     claim.to_send()
     claim.claimed(0xF9, FIXED - 1, (), 100 * MS)
@@ -124,13 +124,13 @@ def test_a_tool_can_command_another_address() -> None:
 
 
 @pytest.mark.parametrize("address", [0xF9, 0x33])
-def test_another_node_with_the_same_name_is_noticed(address: int) -> None:
+def test_another_node_with_the_same_name_is_detected(address: int) -> None:
     claim = opened()
     claim.claimed(address, OWN, (), 100 * MS)
     assert claim.has_twin
 
 
-def test_fields_of_a_name() -> None:
+def test_name_fields_are_composed_and_extracted() -> None:
     assert compose(identity=0x1FFFFF, manufacturer=0x7FF) == 0xFFFFFFFF
     assert field(OWN, "function") == 28
     assert field(OWN, "arbitrary_address") == 1
@@ -143,23 +143,23 @@ SECOND = compose(identity=2, function=0, function_instance=1)
 PATTERN = NamePattern(ENGINE)
 
 
-def test_a_node_is_followed_to_another_address() -> None:
+def test_node_is_tracked_across_address_change() -> None:
     nodes = NodeTable()
     assert nodes.claimed(0x00, ENGINE, 0)
     assert nodes.find(PATTERN) == (0x00, "")
     assert not nodes.claimed(0x00, ENGINE, 5)
     assert nodes.claimed(0x80, ENGINE, 1000 * MS)
     assert nodes.find(PATTERN) == (0x80, "")
-    assert not nodes.heard(0x00, 1100 * MS)  # still on its way
+    assert not nodes.heard(0x00, 1100 * MS)  # frame was still in flight
     assert nodes.find(PATTERN) == (0x80, "")
 
 
-def test_two_nodes_with_one_name_are_both_not_believed_until_one_is_silent() -> None:
+def test_duplicate_name_is_ambiguous_until_one_node_goes_silent() -> None:
     nodes = NodeTable()
     nodes.claimed(0x00, ENGINE, 0)
     nodes.claimed(0x80, ENGINE, 1000 * MS)
     assert nodes.is_watched(0x00)
-    assert nodes.heard(0x00, 1300 * MS)  # it never left
+    assert nodes.heard(0x00, 1300 * MS)  # the first node is still at its address
     address, reason = nodes.find(PATTERN)
     assert address is None
     assert reason == (
@@ -171,37 +171,37 @@ def test_two_nodes_with_one_name_are_both_not_believed_until_one_is_silent() -> 
     assert nodes.find(PATTERN) == (0x80, "")
 
 
-def test_nodes_that_claim_one_name_in_turn_are_both_not_believed() -> None:
+def test_alternating_claims_of_one_name_are_ambiguous() -> None:
     nodes = NodeTable()
     for now_ns, address in enumerate([0x00, 0x80, 0x00]):
         nodes.claimed(address, ENGINE, now_ns * MS)
     assert nodes.find(PATTERN)[0] is None
 
 
-def test_a_node_whose_address_another_one_takes_is_gone() -> None:
+def test_node_is_removed_when_another_claims_its_address() -> None:
     nodes = NodeTable()
     nodes.claimed(0x00, SECOND, 0)
     nodes.claimed(0x00, ENGINE, 1)
     assert nodes.find(NamePattern(SECOND)) == (None, "no node with this NAME has claimed an address")
     nodes.claimed(0x01, SECOND, 2)
     assert nodes.find(NamePattern(SECOND)) == (0x01, "")
-    nodes.claimed(NULL, SECOND, 3)  # it cannot claim any
+    nodes.claimed(NULL, SECOND, 3)  # "cannot claim address"
     assert nodes.find(NamePattern(SECOND))[0] is None
 
 
-def test_a_function_is_looked_for_at_its_usual_address_until_claims_are_heard() -> None:
+def test_function_is_assumed_at_preferred_address_until_claims_arrive() -> None:
     nodes = NodeTable()
     engine = NamePattern(0, compose(function=0xFF), expected_at=0x00)
     assert nodes.find(engine) == (0x00, "")
     nodes.claimed(0x00, compose(function=3), 0)
-    assert nodes.find(engine)[0] is None  # that is the transmission
+    assert nodes.find(engine)[0] is None  # 0x00 now belongs to the transmission
     nodes.claimed(0x05, ENGINE, 0)
     assert nodes.find(engine) == (0x05, "")
     nodes.claimed(0x06, SECOND, 0)
     assert nodes.find(engine)[0] is None
 
 
-def test_of_two_engines_the_one_at_its_usual_address_is_meant() -> None:
+def test_preferred_address_selects_between_two_engines() -> None:
     nodes = NodeTable()
     nodes.claimed(0x00, ENGINE, 0)
     nodes.claimed(0x01, SECOND, 0)
@@ -209,14 +209,14 @@ def test_of_two_engines_the_one_at_its_usual_address_is_meant() -> None:
         assert nodes.find(NamePattern(0, compose(function=0xFF), expected_at=address)) == (address, "")
 
 
-def test_a_name_of_zeros_is_no_engine() -> None:
+def test_all_zero_name_does_not_match_engine() -> None:
     nodes = NodeTable()
     nodes.claimed(0x03, 0, 0)
     assert nodes.find(NamePattern(0, compose(function=0xFF), expected_at=0x00)) == (0x00, "")
     assert nodes.find(NamePattern(0)) == (0x03, "")
 
 
-def test_any_claims_leave_a_table_of_bounded_size() -> None:
+def test_node_table_stays_bounded_under_random_claims() -> None:
     chance, nodes = random.Random(1939), NodeTable()
     now_ns = 0
     for _ in range(20_000):

@@ -1,4 +1,4 @@
-"""J1939 in the gateway: values, faults and identification of devices, and commands to them."""
+"""Tests for J1939 in the gateway: values, faults, device identification and commands."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ def shown(bench: Bench, device: str = "engine") -> dict[str, object]:
     return {tag: value for tag, (value, _) in bench.devices[device].now.items()}
 
 
-def test_values_come_by_pgn_and_source_whatever_the_priority() -> None:
-    """Databases have the source address FE; a recording of a tractor has these frames."""
+def test_values_match_by_pgn_and_source_regardless_of_priority() -> None:
+    """Databases use the source address FE. These frames come from a recording of a tractor."""
     bench = Bench(LINK + ENGINE)
     assert bench.problems == []
     bench.receive("0CF00400 F0FF7D803EFFFFFF\n18FEEF00 FFFFFF6EFFFFFFFF")
     assert shown(bench) == {"speed": 2000.0, "torque": 0.0, "oil": 440.0}
     bench.receive("18F00400 F0FF7D0000FFFFFF")
     assert shown(bench)["speed"] == 0.0
-    bench.receive("18F00403 F0FF7D803EFFFFFF")  # of another device
+    bench.receive("18F00403 F0FF7D803EFFFFFF")  # from another device
     assert shown(bench)["speed"] == 0.0
 
 
-def test_reserved_raw_values_are_never_numbers() -> None:
+def test_reserved_raw_values_give_bad_quality() -> None:
     bench = Bench(LINK + ENGINE)
     engine = bench.devices["engine"]
     for raw, quality in (("FFFF", "invalid"), ("00FE", "device-failure"), ("00FB", "invalid")):
@@ -53,7 +53,7 @@ def test_reserved_raw_values_are_never_numbers() -> None:
     assert engine.now["speed"] == (8031.875, "good")
 
 
-def test_the_position_of_a_vehicle() -> None:
+def test_vehicle_position_is_decoded() -> None:
     bench = Bench(
         LINK + ENGINE.replace("EEC1.EngineSpeed", "VP1.Latitude").replace("spn:100", "VP1.Longitude")
     )
@@ -61,15 +61,15 @@ def test_the_position_of_a_vehicle() -> None:
     assert shown(bench) == {"speed": pytest.approx(52.4), "oil": pytest.approx(12.95)}
 
 
-def test_a_short_frame_has_the_signals_that_are_in_it() -> None:
+def test_short_frame_yields_only_the_signals_it_contains() -> None:
     bench = Bench(LINK + ENGINE)
     bench.receive("0CF00400 F0FF7D")
     assert bench.devices["engine"].now["torque"] == (0.0, "good")
     assert bench.devices["engine"].now["speed"] == (None, "bad/no-such-address")
 
 
-def test_values_that_no_longer_come_are_stale_and_then_bad() -> None:
-    """The oil pressure has the cycle of the table, 2.5 s; frames of the engine's speed come no more."""
+def test_values_that_stop_arriving_become_stale_then_bad() -> None:
+    """The oil pressure uses the table's cycle time of 2.5 s, while the engine speed frames stop."""
     bench = Bench(LINK + ENGINE.replace("EEC1.EngineSpeed}", "EEC1.EngineSpeed, cycle: 100ms}"))
     engine, speed, oil = bench.devices["engine"].now, "0CF00400 F0FF7D803EFFFFFF", "18FEEF00 FFFFFF6EFFFFFFFF"
     bench.receive(speed)
@@ -85,7 +85,7 @@ def test_values_that_no_longer_come_are_stale_and_then_bad() -> None:
     assert bench.states == {}
 
 
-def test_a_device_that_is_silent_is_gone_with_all_its_values_and_asked_anew_when_it_is_back() -> None:
+def test_silent_device_goes_offline_and_is_queried_again_on_return() -> None:
     site = (
         NODE
         + ENGINE.replace("EEC1.EngineSpeed}", "EEC1.EngineSpeed, cycle: 100ms}")
@@ -97,7 +97,7 @@ def test_a_device_that_is_silent_is_gone_with_all_its_values_and_asked_anew_when
     bench.receive(speed + "\n" + vin)
     assert shown(bench) == {"speed": 2000.0, "torque": 0.0, "vin": "ABCD"}
     bench.wait(4 * S)
-    assert bench.states == {"engine": "none of its messages come any more"}
+    assert bench.states == {"engine": "all of its messages have stopped arriving"}
     assert set(bench.devices["engine"].now.values()) == {(None, "bad/comm-lost")}
     bench.said()
     bench.receive(speed)
@@ -106,12 +106,12 @@ def test_a_device_that_is_silent_is_gone_with_all_its_values_and_asked_anew_when
     assert bench.said() == ["18EA00F9 ECFE00"]
 
 
-def test_faults_of_a_device_that_is_back_are_alarms_again() -> None:
+def test_faults_are_raised_again_when_device_returns() -> None:
     bench = Bench(LINK + FAULTS)
     bench.receive("18FECA00 10FF64000103FFFF")
     bench.wait(60 * S)
-    assert bench.states == {"engine": "none of its messages come any more"}
-    bench.faults.clear()  # what the alarm engine knows of a lost device is out of date
+    assert bench.states == {"engine": "all of its messages have stopped arriving"}
+    bench.faults.clear()  # the alarm engine's state for an offline device is out of date
     bench.receive("18FECA00 10FF64000103FFFF")
     assert [fault.code for fault in bench.faults["engine"]] == ["spn 100 fmi 1"]
     assert bench.devices["engine"].now["oil"] == (True, "good")
@@ -123,7 +123,7 @@ devices:
 """
 
 
-def test_a_device_is_followed_to_another_address() -> None:
+def test_device_is_tracked_across_address_change() -> None:
     bench = Bench(LINK + FOLLOWED)
     speed = "0CF004{} F0FF7D{}FFFFFF"
     bench.receive(speed.format("00", "803E"))
@@ -136,7 +136,7 @@ def test_a_device_is_followed_to_another_address() -> None:
     assert shown(bench)["speed"] == 2000.0
 
 
-def test_the_same_engine_is_followed_where_there_are_two() -> None:
+def test_same_engine_is_tracked_when_there_are_two() -> None:
     bench = Bench(LINK + FOLLOWED)
     speed = "0CF004{} F0FF7D{}FFFFFF"
     bench.receive("18EEFF00 0100000000000080\n18EEFF01 0200000008000080")
@@ -147,7 +147,7 @@ def test_the_same_engine_is_followed_where_there_are_two() -> None:
     assert shown(bench) == {"speed": 1000.0, "at": 0x81}
 
 
-def test_two_nodes_with_one_name_are_no_device() -> None:
+def test_duplicate_name_takes_device_offline() -> None:
     bench = Bench(LINK + FOLLOWED)
     speed = "0CF004{} F0FF7D{}FFFFFF"
     bench.receive("18EEFF00 0100000000000080\n" + speed.format("00", "803E"))
@@ -176,7 +176,7 @@ devices:
 """
 
 
-def test_faults_come_and_go_as_events_and_as_alarms() -> None:
+def test_faults_raise_and_clear_events_and_alarms() -> None:
     bench = Bench(LINK + FAULTS)
     engine = bench.devices["engine"]
     assert list(bench.compiled.fault_devices) == ["engine"]
@@ -197,7 +197,7 @@ def test_faults_come_and_go_as_events_and_as_alarms() -> None:
     (alarm,) = bench.faults["engine"]
     assert (alarm.code, alarm.priority, alarm.value) == ("spn 100 fmi 1", AlarmPriority.URGENT, 3)
     count = len(engine.events)
-    bench.receive("18FECA00 10FF64000103FFFF")  # the same each second
+    bench.receive("18FECA00 10FF64000103FFFF")  # repeated every second
     assert len(engine.events) == count
     bench.receive("18FECA00 0000000000000000")
     assert engine.now["faults"] == ([], "good")
@@ -205,7 +205,7 @@ def test_faults_come_and_go_as_events_and_as_alarms() -> None:
     assert bench.faults["engine"] == []
 
 
-def test_only_what_changes_is_an_event() -> None:
+def test_only_changes_produce_events() -> None:
     bench = Bench(LINK + FAULTS)
     engine = bench.devices["engine"]
     bench.receive("18FECA00 00FF64000103FFFF")
@@ -214,17 +214,17 @@ def test_only_what_changes_is_an_event() -> None:
     assert {tag for tag, _ in engine.events} == {"stop", "lamps"}
 
 
-def test_a_long_fault_message_is_a_broadcast() -> None:
+def test_long_fault_message_is_received_by_broadcast() -> None:
     bench = Bench(LINK + FAULTS)
     bench.receive("1CECFF00 200A0002FFCAFE00\n1CEBFF00 0114FF640001036E\n1CEBFF00 02000002FFFFFFFF")
     assert bench.devices["engine"].now["count"] == (2, "good")
 
 
-def test_faults_are_unknown_if_a_device_with_faults_says_nothing_more() -> None:
+def test_faults_go_bad_when_faulted_device_falls_silent() -> None:
     bench = Bench(LINK + FAULTS)
     bench.receive("18FECA00 00FF00000000FFFF")
     bench.wait(60 * S)
-    assert bench.devices["engine"].now["count"] == (0, "good")  # it need not repeat that there are none
+    assert bench.devices["engine"].now["count"] == (0, "good")  # a device without faults need not repeat DM1
     bench.receive("18FECA00 10FF64000103FFFF")
     bench.wait(90 * S)
     assert bench.devices["engine"].now["count"] == (None, "bad/comm-lost")
@@ -245,13 +245,13 @@ devices:
 """
 
 
-def test_a_device_is_asked_for_what_it_sends_only_on_request() -> None:
+def test_on_request_parameters_are_requested() -> None:
     bench = Bench(NODE + IDENTITY)
     assert bench.problems == []
     bench.wait(1 * S)
-    said = bench.said()
-    assert said[:2] == ["18EAFFFE 00EE00", "18EEFFF9 05000000001C0080"]
-    assert sorted(said[2:]) == [
+    sent = bench.said()
+    assert sent[:2] == ["18EAFFFE 00EE00", "18EEFFF9 05000000001C0080"]
+    assert sorted(sent[2:]) == [
         "18EA00F9 CBFE00",
         "18EA00F9 DAFE00",
         "18EA00F9 E5FE00",
@@ -260,17 +260,17 @@ def test_a_device_is_asked_for_what_it_sends_only_on_request() -> None:
     ]
     bench.receive("18FEDA00 01312E322A2020FF\n18FEE500 D0070000FFFFFFFF\n18FECB00 00FF64000103FFFF")
     assert shown(bench) == {"software": "1.2", "hours": 100.0, "past": 1}
-    bench.receive("18E8FF00 01FFFFFFF9EBFE00")  # it has no component identification
+    bench.receive("18E8FF00 01FFFFFFF9EBFE00")  # the device has no component identification
     assert bench.devices["engine"].now["make"] == (None, "bad/no-such-address")
     bench.wait(65 * S)
-    again = bench.said()
-    assert "18EA00F9 DAFE00" not in again  # what never changes
-    assert "18EA00F9 EBFE00" not in again
-    assert "18EA00F9 ECFE00" in again
-    assert "18EA00F9 E5FE00" in again  # it came, but only as an answer
+    repeated = bench.said()
+    assert "18EA00F9 DAFE00" not in repeated  # constant values are not requested again
+    assert "18EA00F9 EBFE00" not in repeated
+    assert "18EA00F9 ECFE00" in repeated
+    assert "18EA00F9 E5FE00" in repeated  # received, but only in response to a request
 
 
-def test_a_device_is_asked_again_when_somebody_wants_it_now() -> None:
+def test_read_now_repeats_the_requests() -> None:
     bench = Bench(NODE + IDENTITY)
     bench.wait(1 * S)
     bench.receive("18FEDA00 01312E322A2020FF\n18FEE500 D0070000FFFFFFFF\n18FECB00 00FF64000103FFFF")
@@ -291,7 +291,7 @@ def test_identification_by_rts_cts() -> None:
     assert shown(bench)["vin"] == "WDB9634031L123456"
 
 
-def test_the_status_of_a_device_says_who_it_is() -> None:
+def test_device_status_includes_identity() -> None:
     bench = Bench(LINK + ENGINE)
     bench.receive("18EEFF00 0100000000000080\n1CECFF00 200A0002FFEBFE00\n1CEBFF00 0143554D2A583135")
     bench.receive("1CEBFF00 022A372A2AFFFFFF\n18FEDA00 01312E322A2020FF")
@@ -304,7 +304,7 @@ def test_the_status_of_a_device_says_who_it_is() -> None:
     }
 
 
-def test_a_silent_gateway_says_nothing() -> None:
+def test_gateway_without_address_sends_nothing() -> None:
     bench = Bench(LINK + IDENTITY)
     bench.receive("18EAFF00 00EE00\n18EAFFFE 00EE00\n1CECF900 1012000310ECFE00")
     bench.wait(100 * S)
@@ -336,20 +336,20 @@ def ready(text: str) -> Bench:
     return bench
 
 
-def test_commands_are_messages_to_the_device_and_invent_nothing() -> None:
+def test_commands_leave_unwritten_signals_not_available() -> None:
     bench = ready(NODE + COMMANDS)
     assert run(bench, "mode", 1) is None
     assert run(bench, "cruise", 1) is None
     assert bench.said() == ["180000F9 FDFFFFFFFFFFFFFF", "18FEF1F9 F7FFFFFFFFFFFFFF"]
 
 
-def test_bits_that_are_written_count_whatever_the_database_calls_them() -> None:
+def test_raw_bit_write_takes_precedence_over_database_signals() -> None:
     bench = ready(NODE + COMMANDS.replace("CCVS1.ParkingBrakeSwitch", "pgn:65265:2|3@1+"))
     assert run(bench, "cruise", 1) is None
     assert bench.said() == ["18FEF1F9 E7FFFFFFFFFFFFFF"]
 
 
-def test_a_repeated_command_ends_when_it_has_aged() -> None:
+def test_repeated_command_stops_after_its_duration() -> None:
     bench = ready(NODE + COMMANDS)
     assert run(bench, "mode", 1) is None
     bench.said()
@@ -358,7 +358,7 @@ def test_a_repeated_command_ends_when_it_has_aged() -> None:
     assert bench.said() == ["180000F9 FD8025FFFFFFFFFF"] * 4
 
 
-def test_a_repeated_long_command_never_waits_for_itself() -> None:
+def test_repeated_long_command_does_not_queue_behind_itself() -> None:
     site = COMMANDS.replace("pgn:0:8|16@1+ (0.125,0)", "pgn:0xFF11:792|8@1+")
     bench = ready(NODE + site)
 
@@ -371,17 +371,17 @@ def test_a_repeated_long_command_never_waits_for_itself() -> None:
     asyncio.run(write())
     bench.wait(10 * S)
     announced = [frame for frame in bench.said() if frame.startswith("1CECFFF9 20")]
-    assert len(announced) == 2  # a broadcast of 100 bytes takes 750 ms, longer than the command is good for
+    assert len(announced) == 2  # a 100-byte broadcast takes 750 ms, longer than the command's duration
 
 
-def test_a_long_command_that_has_to_wait_too_long_is_never_sent() -> None:
+def test_long_command_that_expires_in_queue_is_never_sent() -> None:
     site = COMMANDS.replace("pgn:0:8|16@1+ (0.125,0)", "pgn:0xFF11:792|8@1+")
     bench = ready(NODE + site.replace("CCVS1.ParkingBrakeSwitch", "pgn:0xFF12:792|8@1+"))
 
     async def write() -> None:
         first = asyncio.create_task(bench.protocol.write(command("engine", "speed", 42)))
         await asyncio.sleep(0)
-        bench.clock.now_ns = 20 * S  # past the deadline of the second one
+        bench.clock.now_ns = 20 * S  # past the second command's deadline
         result = await bench.protocol.write(command("engine", "cruise", 1))
         assert result is not None
         assert result.outcome.value == "expired"
@@ -392,7 +392,7 @@ def test_a_long_command_that_has_to_wait_too_long_is_never_sent() -> None:
     assert [frame for frame in bench.said() if "12FF00" in frame] == []
 
 
-def test_what_cannot_be_written_is_refused_before_anything_is_sent() -> None:
+def test_invalid_value_is_rejected_before_sending() -> None:
     bench = ready(NODE + COMMANDS)
     assert "expected" in bench.protocol.objection("engine", "speed", 9000)
     assert bench.protocol.objection("engine", "speed", 900) == ""
@@ -402,7 +402,7 @@ def test_what_cannot_be_written_is_refused_before_anything_is_sent() -> None:
 def test_commands_wait_for_an_address() -> None:
     bench = Bench(NODE + COMMANDS)
     result = run(bench, "mode", 1)
-    assert result.reason == "the gateway has no address on the bus yet"
+    assert result.reason == "the gateway has not claimed an address on the bus yet"
     assert result.is_passing
 
 
@@ -410,13 +410,14 @@ def test_commands_wait_for_an_address() -> None:
     ("answer", "outcome"),
     [
         ("18E8FF00 00FFFFFFF9D3FE00", None),
-        ("18E8FF00 01FFFFFFF9D3FE00", "the device does not do this"),
-        ("18E8FF00 02FFFFFFF9D3FE00", "the device denies access"),
-        ("18E8F900 00FFFFFFFFD3FE00", None),  # older devices do not say whom they answer
-        ("18E8FF00 00FFFFFFFAD3FE00\n18E8FF00 03FFFFFFF9D3FE00", "the device cannot do this now"),  # a tool's
+        ("18E8FF00 01FFFFFFF9D3FE00", "the device does not support this request"),
+        ("18E8FF00 02FFFFFFF9D3FE00", "the device denied access"),
+        ("18E8F900 00FFFFFFFFD3FE00", None),  # older devices omit the requester's address
+        # first ACK is for a tool
+        ("18E8FF00 00FFFFFFFAD3FE00\n18E8FF00 03FFFFFFF9D3FE00", "the device is busy and cannot respond"),
     ],
 )
-def test_clearing_faults_is_confirmed_or_refused_by_the_device(answer: str, outcome: str | None) -> None:
+def test_clearing_faults_is_confirmed_or_rejected_by_device(answer: str, outcome: str | None) -> None:
     bench = ready(NODE + COMMANDS)
 
     async def clear() -> object:
@@ -430,34 +431,34 @@ def test_clearing_faults_is_confirmed_or_refused_by_the_device(answer: str, outc
     assert (None if result is None else result.reason) == outcome
 
 
-def test_other_requests_to_the_gateway_are_refused() -> None:
+def test_unsupported_requests_to_gateway_get_nack() -> None:
     bench = ready(NODE + ENGINE)
     bench.receive("18EAF900 EBFE00\n18EAFF00 EBFE00")
     assert bench.said() == ["18E8FFF9 01FFFFFF00EBFE00"]
 
 
-def test_a_bus_that_echoes_changes_nothing() -> None:
-    """Every process on a bus over UDP hears its own frames, too."""
+def test_echoed_frames_have_no_effect() -> None:
+    """On a UDP bus, every process also receives its own frames."""
     bench = Bench(NODE + ENGINE)
     count = 0
     for now_ns in range(0, 10 * S, 10 * MS):
         bench.wait(now_ns)
-        said = bench.said()
-        count += len(said)
-        bench.receive("\n".join(said))
+        sent = bench.said()
+        count += len(sent)
+        bench.receive("\n".join(sent))
     assert count == 2
     assert bench.protocol.counters()["nodes"] == 0
     bench.receive("0CF00400 F0FF7D803EFFFFFF")
     assert shown(bench)["speed"] == 2000.0
 
 
-def test_a_command_to_another_address_is_obeyed() -> None:
+def test_commanded_address_is_claimed() -> None:
     bench = ready(NODE + ENGINE)
     bench.receive("1CECFFFA 20090002FFD8FE00\n1CEBFFFA 0105000000001C00\n1CEBFFFA 028090FFFFFFFFFF")
     assert bench.said()[0].startswith("18EEFF90 ")
 
 
-def test_frames_wait_while_the_queue_of_the_bus_is_full() -> None:
+def test_frames_wait_while_transmit_queue_is_full() -> None:
     bench = ready(NODE + ENGINE)
     bench.is_full = True
     bench.receive("18EAF900 EBFE00")
@@ -473,21 +474,21 @@ def test_frames_wait_while_the_queue_of_the_bus_is_full() -> None:
         (ENGINE.replace("EEC1.EngineSpeed", "EEC1.EngineSped"), "did you mean 'EngineSpeed'?"),
         (ENGINE.replace("EEC1.EngineSpeed", "EECX.EngineSpeed"), "found the message 'EECX', expected ERC1"),
         (ENGINE.replace("spn:100", "spn:99999"), "pgn:61444:24|16@1+"),
-        (COMMANDS, "address: at the link"),
-        (FAULTS.replace("dm1:count", "dm3"), "write: {} beside it"),
+        (COMMANDS, "an address on the link"),
+        (FAULTS.replace("dm1:count", "dm3"), "write: {} on the tag"),
         (ENGINE.replace("    source: 0x00\n", ""), "source: 0x00, or name: engine@0x00"),
     ],
 )
-def test_what_is_wrong_in_a_configuration_is_told(text: str, said: str) -> None:
+def test_configuration_errors_are_reported(text: str, said: str) -> None:
     assert said in "\n".join(Bench(LINK + text).problems)
 
 
-def test_a_device_has_not_the_address_of_the_gateway() -> None:
+def test_device_cannot_use_gateway_address() -> None:
     (problem,) = Bench(NODE + ENGINE.replace("source: 0x00", "source: 0xF9")).problems
-    assert "0xF9, which the gateway itself has on this bus" in problem
+    assert "0xF9, which is the gateway's own on this bus" in problem
 
 
-def test_filters_let_through_what_tags_need() -> None:
+def test_filters_pass_only_frames_that_tags_need() -> None:
     bench = Bench(LINK + ENGINE)
     filters = bench.compiled.filters()
     assert filters is not None
@@ -495,16 +496,18 @@ def test_filters_let_through_what_tags_need() -> None:
     def passes(identifier: int) -> bool:
         return any((identifier | EXTENDED) & mask == value for value, mask in filters)
 
-    wanted = (0x0CF00400, 0x18F00400, 0x18FEEF00, 0x1CECFF00, 0x1CEBFF00, 0x1CECF900, 0x18EEFF33)
-    assert [hex(one) for one in wanted if not passes(one)] == []
-    assert [hex(one) for one in (0x0CF00403, 0x18FEF100, 0x1CECFF03) if passes(one)] == []
+    needed = (0x0CF00400, 0x18F00400, 0x18FEEF00, 0x1CECFF00, 0x1CEBFF00, 0x1CECF900, 0x18EEFF33)
+    assert [hex(identifier) for identifier in needed if not passes(identifier)] == []
+    assert [
+        hex(identifier) for identifier in (0x0CF00403, 0x18FEF100, 0x1CECFF03) if passes(identifier)
+    ] == []
 
 
 @pytest.mark.parametrize(
     "text",
     ["spn:100", "dm1", "dm1:count", "dm1:100/1", "dm2:lamps", "dm11", "vin", "component:serial", "node:name"],
 )
-def test_addresses_are_shown_as_they_are_written(text: str) -> None:
+def test_addresses_round_trip_through_str(text: str) -> None:
     assert str(parse(text)) == text
 
 
@@ -522,12 +525,12 @@ def test_addresses_and_names_may_have_spaces_and_capitals() -> None:
 
 
 @pytest.mark.parametrize("text", ["DM1.MilStatus", "dm1.count", "VIN.Text", "dm10", "0x6041/0", "engine"])
-def test_what_is_no_address_of_j1939(text: str) -> None:
+def test_non_j1939_address_parses_to_none(text: str) -> None:
     assert parse(text) is None
 
 
-def test_a_database_that_tells_no_spns_is_filled_up_from_the_common_parameters(tmp_path: Path) -> None:
-    """Written bits must not be those of two signals: one would undo the other."""
+def test_database_without_spns_is_completed_from_common_parameters(tmp_path: Path) -> None:
+    """Written bits must not belong to two signals, because one would overwrite the other."""
     file = tmp_path / "engine.dbc"
     signals = ' SG_ Rpm : 24|16@1+ (0.125,0) [0|0] "" ECU\n SG_ Odd : 12|8@1+ (1,0) [0|0] "" ECU\n'
     file.write_text(f'VERSION ""\nBU_: ECU\nBO_ 2364540158 EEC1: 8 ECU\n{signals}')
@@ -545,9 +548,9 @@ def test_a_database_that_tells_no_spns_is_filled_up_from_the_common_parameters(t
     assert bench.said()[0] == "0CF004F9 FFFFFF401FFFFFFF"
 
 
-def test_a_message_of_11_bits_is_none_of_j1939(tmp_path: Path) -> None:
+def test_11_bit_message_is_rejected_on_j1939_device(tmp_path: Path) -> None:
     file = tmp_path / "plain.dbc"
     file.write_text('VERSION ""\nBU_: ECU\nBO_ 291 Status: 8 ECU\n SG_ Speed : 0|8@1+ (1,0) [0|0] "" ECU\n')
     link = LINK.replace("can0}", f"can0, database: [{file}]}}")
     (problem,) = Bench(link + ENGINE.replace("EEC1.EngineSpeed", "Status.Speed")).problems
-    assert "Status (0x123), which has an identifier of 11 bits" in problem
+    assert "Status (0x123), which has an 11-bit identifier" in problem

@@ -1,6 +1,7 @@
-"""Any frames at all: J1939 neither fails nor hangs, keeps little, and works as before afterwards.
+"""Fuzz test: random frames do not make J1939 crash, hang or grow without bound, and it still works
+afterwards.
 
-An example has a thousand frames: `script/torture --fuzz 1000` gives a million.
+Each example has a thousand frames, so `script/torture --fuzz 1000` runs a million.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ devices:
 """
 BYTES_MAX = (254 + CONNECTIONS_MAX) * 1785 + LONG_CONNECTIONS_MAX * LONG_MESSAGE_BYTES_MAX
 
-# PDU formats and destinations that mean something, and the first bytes of control messages.
+# Meaningful PDU formats and destinations, and the first bytes of control messages.
 FORMATS = (0x00, 0xC7, 0xC8, 0xE8, 0xEA, 0xEB, 0xEC, 0xEE, 0xEF, 0xF0, 0xFE)
 PLACES = (0xFF, 0xF9, 0x00, 0x04, 0xCA, 0xCB, 0xD8, 0xEC)
 SOURCES = (0x00, 0x03, 0xF9, 0xFE, 0xFF)
@@ -35,25 +36,25 @@ CONTROLS = (1, 2, 3, 16, 17, 19, 20, 21, 22, 23, 32, 255)
 
 
 def random_frame(chance: random.Random) -> Frame:
-    """Mostly one that is nearly right."""
-    place = chance.choice(PLACES) if chance.random() < 0.9 else chance.randrange(256)
+    """Return a random frame, usually an almost valid one."""
+    pdu_specific = chance.choice(PLACES) if chance.random() < 0.9 else chance.randrange(256)
     source = chance.choice(SOURCES) if chance.random() < 0.8 else chance.randrange(256)
     data = chance.randbytes(8 if chance.random() < 0.8 else chance.randrange(9))
     if data and chance.random() < 0.8:
         data = bytes([chance.choice(CONTROLS)]) + data[1:]
-    identifier = chance.randrange(8) << 26 | chance.choice(FORMATS) << 16 | place << 8 | source
+    identifier = chance.randrange(8) << 26 | chance.choice(FORMATS) << 16 | pdu_specific << 8 | source
     return identifier | EXTENDED, data, 0
 
 
 @functools.cache
 def made() -> Bench:
-    """Reading the configuration takes longer than an example."""
+    """Return a shared bench, because loading the configuration takes longer than running an example."""
     return Bench(SITE)
 
 
 @settings(deadline=None)
 @given(st.integers(0, 1 << 32))
-def test_random_frames_change_nothing_for_good(seed: int) -> None:
+def test_random_frames_have_no_lasting_effect(seed: int) -> None:
     chance, bench = random.Random(seed), made()
     bench.restart()
     bench.wait(S)

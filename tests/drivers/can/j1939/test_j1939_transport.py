@@ -1,4 +1,6 @@
-"""Long messages on J1939: BAM, RTS/CTS and ETP at both ends, with what goes wrong on a bus."""
+"""Tests for the J1939 transport protocols (BAM, RTS/CTS and ETP) as sender and receiver, including bus
+errors.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ SOFTWARE = 0xFEDA
 PROPRIETARY = 0xEF00
 ENGINE, GATEWAY = 0x00, 0xF9
 
-# EC1 of the shared recording of a tractor: a broadcast of 28 bytes in four packets.
+# EC1 from the shared tractor recording: a 28-byte broadcast in four packets.
 EC1 = """
 1CECFF00 201C0004FFE3FE00
 1CEBFF00 01901ACBA041D4A0
@@ -47,13 +49,13 @@ def give(node: Transport, received: list[Frame], now_ns: int = 0) -> list[object
 
 
 def node(address: int | None) -> Transport:
-    made = Transport()
-    made.set_address(address)
-    return made
+    transport = Transport()
+    transport.set_address(address)
+    return transport
 
 
 class Line:
-    """Nodes on a bus with no delay. `lose` says which frames nobody hears. Time jumps to what is due next."""
+    """Simulated bus without latency. `lose` selects the frames to drop. Time jumps to the next deadline."""
 
     def __init__(self, *nodes: Transport, lose: Callable[[Frame], bool] = lambda _frame: False) -> None:
         self.nodes = nodes
@@ -76,49 +78,49 @@ class Line:
                         for other in self.nodes:
                             if other is not sender:
                                 self.events[other] += give(other, [frame], self.now_ns)
-            due = [one.deadline_ns() for one in self.nodes]
+            due = [transport.deadline_ns() for transport in self.nodes]
             next_ns = min((time for time in due if time is not None), default=None)
             if next_ns is None or next_ns > until_ns:
                 return
             self.now_ns = max(self.now_ns, next_ns)
-            for one in self.nodes:
-                self.events[one] += one.on_deadline(self.now_ns)
+            for transport in self.nodes:
+                self.events[transport] += transport.on_deadline(self.now_ns)
 
 
 def messages(events: list[object]) -> list[Message]:
     return [event for event in events if isinstance(event, Message)]
 
 
-def test_a_broadcast_of_a_real_engine_is_put_together_with_the_time_of_its_last_packet() -> None:
+def test_recorded_broadcast_is_reassembled_with_time_of_last_packet() -> None:
     data = bytes.fromhex("901acba041d4a00fa74a20ddf430e7a041ffff7602f0550001fa9cfa")
     assert give(Transport(), frames(EC1)) == [Message(0xFEE3, 0, GLOBAL, data, 1004)]
 
 
-def test_our_broadcast_has_the_same_frames_50_ms_apart() -> None:
+def test_sent_broadcast_matches_recording_with_50_ms_gaps() -> None:
     engine, listener = node(ENGINE), Transport()
-    line = Line(engine, listener)
+    bus = Line(engine, listener)
     data = bytes.fromhex("901acba041d4a00fa74a20ddf430e7a041ffff7602f0550001fa9cfa")
     number, outcomes = engine.send(0xFEE3, data, now_ns=0)
     assert outcomes == []
-    line.run()
-    assert hexed(line.frames) == EC1.strip().splitlines()
-    assert line.sent_ns == 200 * MS
-    assert line.events[engine] == [Sent(number, is_confirmed=False)]
-    assert [one.data for one in messages(line.events[listener])] == [data]
+    bus.run()
+    assert hexed(bus.frames) == EC1.strip().splitlines()
+    assert bus.sent_ns == 200 * MS
+    assert bus.events[engine] == [Sent(number, is_confirmed=False)]
+    assert [message.data for message in messages(bus.events[listener])] == [data]
 
 
 @pytest.mark.parametrize("size", [9, 14, 15, 100, 112, 113, MESSAGE_BYTES_MAX])
 @pytest.mark.parametrize("destination", [GATEWAY, GLOBAL])
-def test_a_message_of_any_length_arrives_whole(size: int, destination: int) -> None:
+def test_message_of_any_length_arrives_intact(size: int, destination: int) -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    line = Line(engine, gateway)
+    bus = Line(engine, gateway)
     data = bytes(n * 7 % 251 for n in range(size))
     number, _ = engine.send(PROPRIETARY, data, destination=destination, now_ns=0)
-    line.run()
-    (message,) = messages(line.events[gateway])
+    bus.run()
+    (message,) = messages(bus.events[gateway])
     assert (message.pgn, message.source, message.destination) == (PROPRIETARY, ENGINE, destination)
     assert message.data == data
-    assert line.events[engine] == [Sent(number, is_confirmed=destination == GATEWAY)]
+    assert bus.events[engine] == [Sent(number, is_confirmed=destination == GATEWAY)]
 
 
 def test_a_short_message_is_one_frame() -> None:
@@ -128,12 +130,12 @@ def test_a_short_message_is_one_frame() -> None:
     assert hexed(engine.to_send()) == ["0CEFF900 3132333435363738"]
 
 
-def test_the_frames_of_a_connection_are_those_of_the_standard() -> None:
+def test_rts_cts_frames_match_the_standard() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    line = Line(engine, gateway)
+    bus = Line(engine, gateway)
     engine.send(PROPRIETARY, bytes(range(10)), destination=GATEWAY, now_ns=0)
-    line.run()
-    assert hexed(line.frames) == [
+    bus.run()
+    assert hexed(bus.frames) == [
         "1CECF900 100A00021000EF00",  # request to send: 10 bytes, 2 packets
         "1CEC00F9 110201FFFF00EF00",  # clear to send: 2 packets from number 1
         "1CEBF900 0100010203040506",
@@ -143,32 +145,32 @@ def test_the_frames_of_a_connection_are_those_of_the_standard() -> None:
 
 
 @pytest.mark.parametrize("size", [MESSAGE_BYTES_MAX + 1, 5000, LONG_MESSAGE_BYTES_MAX])
-def test_longer_messages_go_by_the_extended_protocol(size: int) -> None:
+def test_longer_messages_use_the_extended_protocol(size: int) -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    line = Line(engine, gateway)
+    bus = Line(engine, gateway)
     data = bytes(n * 11 % 253 for n in range(size))
     number, _ = engine.send(PROPRIETARY, data, destination=GATEWAY, now_ns=0)
-    line.run()
-    assert [one.data for one in messages(line.events[gateway])] == [data]
-    assert line.events[engine] == [Sent(number, is_confirmed=True)]
-    assert {split(frame[0]).pgn for frame in line.frames} == {0xC800, 0xC700}
+    bus.run()
+    assert [message.data for message in messages(bus.events[gateway])] == [data]
+    assert bus.events[engine] == [Sent(number, is_confirmed=True)]
+    assert {split(frame[0]).pgn for frame in bus.frames} == {0xC800, 0xC700}
 
 
 @reaches("drivers.can.wire.j1939.receiving.LONG_MESSAGE_BYTES_MAX")
-def test_what_is_too_long_is_refused_by_its_receiver() -> None:
+def test_receiver_rejects_oversized_message() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    line = Line(engine, gateway)
+    bus = Line(engine, gateway)
     engine.send(PROPRIETARY, bytes(LONG_MESSAGE_BYTES_MAX + 1), destination=GATEWAY, now_ns=0)
-    line.run()
-    (failure,) = line.events[engine]
+    bus.run()
+    (failure,) = bus.events[engine]
     assert isinstance(failure, NotSent)
-    assert "no room" in failure.reason
+    assert "no resources" in failure.reason
     assert gateway.receiver.counts.refused == 1
 
 
 @pytest.mark.parametrize("size", [100, 3000])
 @pytest.mark.parametrize("lost", [0, 7, 13])
-def test_a_lost_packet_is_asked_for_again(size: int, lost: int) -> None:
+def test_lost_packet_is_requested_again(size: int, lost: int) -> None:
     sent = []
 
     def lose(frame: Frame) -> bool:
@@ -178,32 +180,30 @@ def test_a_lost_packet_is_asked_for_again(size: int, lost: int) -> None:
         return len(sent) == lost + 1
 
     engine, gateway = node(ENGINE), node(GATEWAY)
-    line = Line(engine, gateway, lose=lose)
+    bus = Line(engine, gateway, lose=lose)
     data = bytes(n % 250 for n in range(size))
     engine.send(PROPRIETARY, data, destination=GATEWAY, now_ns=0)
-    line.run()
-    assert [one.data for one in messages(line.events[gateway])] == [data]
+    bus.run()
+    assert [message.data for message in messages(bus.events[gateway])] == [data]
 
 
 def is_second_packet(frame: Frame) -> bool:
     return split(frame[0]).pgn == TRANSPORT_DATA and frame[1][0] == 2
 
 
-def test_a_device_that_loses_every_packet_is_given_up() -> None:
+def test_transfer_is_aborted_when_packet_is_lost_repeatedly() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
-    line = Line(
-        engine, gateway, lose=lambda frame: split(frame[0]).pgn == TRANSPORT_DATA and frame[1][0] == 2
-    )
+    bus = Line(engine, gateway, lose=lambda frame: split(frame[0]).pgn == TRANSPORT_DATA and frame[1][0] == 2)
     engine.send(PROPRIETARY, bytes(100), destination=GATEWAY, now_ns=0)
-    line.run()
-    assert messages(line.events[gateway]) == []
-    (failure,) = line.events[engine]
+    bus.run()
+    assert messages(bus.events[gateway]) == []
+    (failure,) = bus.events[engine]
     assert isinstance(failure, NotSent)
-    assert "lost too often" in failure.reason
+    assert "retransmission limit" in failure.reason
     assert len(gateway.receiver) == 0
 
 
-def test_a_broadcast_with_a_missing_packet_gives_nothing_and_the_next_one_works() -> None:
+def test_incomplete_broadcast_is_dropped_and_next_one_is_received() -> None:
     listener, bam = Transport(), frames(EC1)
     assert give(listener, [*bam[:2], *bam[3:]]) == []
     assert give(listener, [bam[0], bam[1], bam[3], bam[2], bam[4]]) == []  # out of order
@@ -211,12 +211,12 @@ def test_a_broadcast_with_a_missing_packet_gives_nothing_and_the_next_one_works(
     assert len(messages(give(listener, bam))) == 1
 
 
-def test_packets_heard_twice_change_nothing() -> None:
+def test_duplicate_packets_are_ignored() -> None:
     listener = Transport()
     assert len(messages(give(listener, [frame for frame in frames(EC1) for _ in range(2)]))) == 1
 
 
-def test_a_sender_that_stops_in_the_middle_is_forgotten_after_750_ms() -> None:
+def test_stalled_broadcast_is_discarded_after_750_ms() -> None:
     listener = Transport()
     give(listener, frames(EC1)[:3])
     assert listener.deadline_ns() == 750 * MS
@@ -226,7 +226,7 @@ def test_a_sender_that_stops_in_the_middle_is_forgotten_after_750_ms() -> None:
     assert listener.deadline_ns() is None
 
 
-def test_40_broadcasts_at_once_are_one_for_each_sender() -> None:
+def test_40_concurrent_broadcasts_use_one_session_per_sender() -> None:
     listener, count = Transport(), 40
     mixed = [
         (identifier & ~0xFF | source, data, time)
@@ -234,13 +234,13 @@ def test_40_broadcasts_at_once_are_one_for_each_sender() -> None:
         for source in range(count)
     ]
     assert {message.source for message in messages(give(listener, mixed))} == set(range(count))
-    # A second announcement of one sender replaces its first.
+    # A second announcement from the same sender replaces the first.
     other = (0x1CECFF00, bytes.fromhex("20640010FFDAFE00"), 0)
     give(listener, [mixed[0], other])
     assert len(listener.receiver) == 1
 
 
-def test_clear_to_send_that_comes_twice_changes_nothing() -> None:
+def test_duplicate_cts_is_ignored() -> None:
     engine = node(ENGINE)
     number, _ = engine.send(PROPRIETARY, bytes(range(10)), destination=GATEWAY, now_ns=0)
     engine.to_send()
@@ -253,7 +253,7 @@ def test_clear_to_send_that_comes_twice_changes_nothing() -> None:
     assert engine.deadline_ns() is None
 
 
-def test_clear_to_send_twice_is_answered_again_if_nothing_else_follows() -> None:
+def test_duplicate_cts_triggers_resend_if_nothing_follows() -> None:
     engine = node(ENGINE)
     engine.send(PROPRIETARY, bytes(range(10)), destination=GATEWAY, now_ns=0)
     clear = frames("1CEC00F9 110201FFFF00EF00")
@@ -268,14 +268,14 @@ def test_clear_to_send_twice_is_answered_again_if_nothing_else_follows() -> None
     assert engine.to_send() == first
 
 
-def test_answers_to_nothing_are_counted_and_not_answered() -> None:
+def test_unexpected_responses_are_counted_and_ignored() -> None:
     engine = node(ENGINE)
     assert give(engine, frames("1CEC00F9 110201FFFF00EF00\n1CEC00F9 130A0002FF00EF00")) == []
     assert engine.to_send() == []
     assert engine.sender.unexpected == 2
 
 
-def test_a_receiver_can_hold_the_connection_and_must_say_so_again() -> None:
+def test_receiver_must_repeat_hold_to_keep_connection_open() -> None:
     engine = node(ENGINE)
     number, _ = engine.send(PROPRIETARY, bytes(10), destination=GATEWAY, now_ns=0)
     engine.to_send()
@@ -303,17 +303,17 @@ def test_an_abort_ends_the_connection_at_both_ends() -> None:
     assert len(gateway.receiver) == 0
 
 
-def test_a_device_that_does_not_answer_is_given_up_after_1250_ms() -> None:
+def test_unresponsive_receiver_times_out_after_1250_ms() -> None:
     engine = node(ENGINE)
-    line = Line(engine)
+    bus = Line(engine)
     engine.send(PROPRIETARY, bytes(10), destination=GATEWAY, now_ns=0)
     engine.send(PROPRIETARY, bytes(11), destination=GATEWAY, now_ns=0)  # waits for the first
-    line.run()
-    assert [type(event) for event in line.events[engine]] == [NotSent, NotSent]
-    assert line.sent_ns == 2500 * MS
+    bus.run()
+    assert [type(event) for event in bus.events[engine]] == [NotSent, NotSent]
+    assert bus.sent_ns == 2500 * MS
 
 
-def test_a_message_that_waits_can_be_withdrawn() -> None:
+def test_queued_message_can_be_withdrawn() -> None:
     engine = node(ENGINE)
     first, _ = engine.send(PROPRIETARY, bytes(10), destination=GATEWAY, now_ns=0)
     second, _ = engine.send(PROPRIETARY, bytes(11), destination=GATEWAY, now_ns=0)
@@ -323,15 +323,15 @@ def test_a_message_that_waits_can_be_withdrawn() -> None:
     assert len(engine.sender) == 1
 
 
-def test_a_silent_gateway_reads_what_others_send_each_other_and_says_nothing() -> None:
-    engine, tool, silent = node(ENGINE), node(0xFA), Transport()
-    line = Line(engine, tool, silent)
+def test_passive_gateway_reads_third_party_transfers_without_sending() -> None:
+    engine, tool, listener = node(ENGINE), node(0xFA), Transport()
+    bus = Line(engine, tool, listener)
     vin = b"WDB9634031L123456*"
     engine.send(0xFEEC, vin, destination=0xFA, now_ns=0)
     engine.send(PROPRIETARY, bytes(4000), destination=0xFA, now_ns=0)
-    line.run()
-    assert [len(one.data) for one in messages(line.events[silent])] == [len(vin), 4000]
-    assert all(split(frame[0]).source in (ENGINE, 0xFA) for frame in line.frames)
+    bus.run()
+    assert [len(message.data) for message in messages(bus.events[listener])] == [len(vin), 4000]
+    assert all(split(frame[0]).source in (ENGINE, 0xFA) for frame in bus.frames)
 
 
 def test_without_an_address_nothing_is_sent() -> None:

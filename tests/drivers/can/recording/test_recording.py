@@ -1,4 +1,4 @@
-"""Recordings as people save them, and as other programs write and read them."""
+"""Tests for CAN recordings as saved by users and as written and read by other programs."""
 
 import datetime
 import gzip
@@ -21,28 +21,28 @@ ERROR_FRAME = Recorded((ERROR, b"", START_NS + 5_000_000_000), "can0")
 
 def frames_of(path, zone=datetime.UTC):
     recording = Recording(path, zone)
-    frames = [(one.frame, one.is_sent) for one in recording]
+    frames = [(recorded.frame, recorded.is_sent) for recorded in recording]
     return frames, recording.notes
 
 
 @pytest.mark.parametrize("ending", FORMATS)
-def test_what_is_written_is_read_again(ending, tmp_path):
+def test_write_and_read_round_trip(ending, tmp_path):
     path = written(tmp_path / f"bus.{ending}", FRAMES)
     frames, notes = frames_of(path)
-    assert frames == [(one.frame, one.is_sent) for one in FRAMES]
+    assert frames == [(recorded.frame, recorded.is_sent) for recorded in FRAMES]
     assert (notes.unreadable, notes.has_date, notes.uses_zone) == (0, True, ending != "log")
 
 
 @pytest.mark.interop
 @pytest.mark.parametrize("ending", ["log", "asc", "blf"])
-def test_errors_of_the_bus_are_recorded(ending, tmp_path):
+def test_error_frames_are_recorded(ending, tmp_path):
     import can
 
     path = written(tmp_path / f"bus.{ending}", [FRAMES[0], ERROR_FRAME])
     frame, error = [frame for frame, _ in frames_of(path)[0]]
     assert frame == FRAMES[0].frame
     assert (error[0] & ERROR, error[1:]) == (ERROR, ERROR_FRAME.frame[1:])
-    assert [one.is_error_frame for one in can.LogReader(path)] == [False, True]
+    assert [message.is_error_frame for message in can.LogReader(path)] == [False, True]
 
 
 @pytest.mark.parametrize("ending", ["asc", "blf", "trc"])
@@ -50,10 +50,10 @@ def test_local_times_need_the_zone_in_which_they_were_written(ending, tmp_path):
     berlin, utc = zone_named("Europe/Berlin"), zone_named("UTC")
     path = written(tmp_path / f"bus.{ending}", FRAMES, berlin)
     assert frames_of(path, berlin)[0][0][0][2] == START_NS
-    assert frames_of(path, utc)[0][0][0][2] == START_NS + 2 * 3600 * 1_000_000_000  # in summer
+    assert frames_of(path, utc)[0][0][0][2] == START_NS + 2 * 3600 * 1_000_000_000  # summer time
 
 
-def test_times_of_candump_have_no_zone(tmp_path):
+def test_candump_times_do_not_depend_on_time_zone(tmp_path):
     path = written(tmp_path / "bus.log", FRAMES, zone_named("Asia/Tokyo"))
     frames, notes = frames_of(path, zone_named("America/New_York"))
     assert frames[0][0][2] == START_NS
@@ -62,14 +62,16 @@ def test_times_of_candump_have_no_zone(tmp_path):
 
 @pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
 @pytest.mark.parametrize("ending", ["asc", "blf"])
-def test_a_recording_says_the_same_in_each_format(ending):
+def test_recording_has_same_frames_in_each_format(ending):
     expected, _ = frames_of(LOGS / "tractor.log")
     frames, notes = frames_of(LOGS / f"tractor.{ending}")
     assert len(frames) == 1800
     assert notes.unreadable == 0
     assert [frame[:2] for frame, _ in frames] == [frame[:2] for frame, _ in expected]
-    # python-can rounds the times in BLF to the digits of a float.
-    assert all(abs(one[2] - other[2]) < 1000 for (one, _), (other, _) in zip(frames, expected, strict=True))
+    # python-can rounds BLF timestamps to float precision.
+    assert all(
+        abs(frame[2] - other[2]) < 1000 for (frame, _), (other, _) in zip(frames, expected, strict=True)
+    )
 
 
 def lower(data):
@@ -90,30 +92,31 @@ SAVED_AGAIN = {
 
 @pytest.mark.parametrize("ending", ["log", "asc"])
 @pytest.mark.parametrize("how", SAVED_AGAIN)
-def test_texts_that_were_saved_again(ending, how, tmp_path):
+def test_text_recordings_resaved_by_other_tools_are_read(ending, how, tmp_path):
     path = written(tmp_path / f"bus.{ending}", FRAMES)
-    again = tmp_path / f"again.{ending}"
-    again.write_bytes(SAVED_AGAIN[how](path.read_bytes()))
-    frames, notes = frames_of(again)
-    assert frames == [(one.frame, one.is_sent) for one in FRAMES]
+    resaved = tmp_path / f"again.{ending}"
+    resaved.write_bytes(SAVED_AGAIN[how](path.read_bytes()))
+    frames, notes = frames_of(resaved)
+    assert frames == [(recorded.frame, recorded.is_sent) for recorded in FRAMES]
     assert notes.unreadable == 0
 
 
 @pytest.mark.parametrize("ending", FORMATS)
-def test_a_file_that_was_cut_gives_what_is_whole(ending, tmp_path):
+def test_truncated_file_yields_its_complete_frames(ending, tmp_path):
     data = written(tmp_path / f"bus.{ending}", FRAMES).read_bytes()
-    cut, expected = tmp_path / "cut", [one.frame for one in FRAMES]
+    cut, expected = tmp_path / "cut", [recorded.frame for recorded in FRAMES]
     read_in_full = 0
     for size in range(200, len(data), 3):
         cut.write_bytes(data[:size])
         frames = [frame for frame, _ in frames_of(cut)[0]]
-        whole = frames[:-1] if ending != "blf" else frames  # a shorter last line may be a frame, too
-        assert whole == expected[: len(whole)]
+        # a truncated last line may still parse as a frame
+        complete = frames[:-1] if ending != "blf" else frames
+        assert complete == expected[: len(complete)]
         read_in_full = max(read_in_full, len(frames))
     assert read_in_full >= len(FRAMES) - 1
 
 
-def test_a_line_that_is_no_frame_is_named(tmp_path):
+def test_invalid_line_is_reported(tmp_path):
     path = tmp_path / "bus.log"
     path.write_text("(1.5) can0 123#01\n(1.6) can0 12G#01\n(1.7) can0 123#0\n(1.8) can0 123#02\n")
     frames, notes = frames_of(path)
@@ -128,17 +131,15 @@ def test_a_line_that_is_no_frame_is_named(tmp_path):
 @pytest.mark.parametrize(
     ("content", "said"), [(b"", "an empty file"), (b"a;b;c\n1;2;3\n", "'a;b;c'"), (b"\0" * 9999, "found")]
 )
-def test_other_files_are_refused(content, said, tmp_path):
+def test_other_files_are_rejected(content, said, tmp_path):
     path = tmp_path / "bus.log"
     path.write_bytes(content)
-    with pytest.raises(
-        GatewayError, match=r"expected a recording: asc, blf, trc, or log of candump"
-    ) as refused:
+    with pytest.raises(GatewayError, match=r"expected a recording: asc, blf, trc or candump log") as raised:
         Recording(path, datetime.UTC)
-    assert said in str(refused.value)
+    assert said in str(raised.value)
 
 
-def test_frames_as_candump_prints_them(tmp_path):
+def test_candump_console_output_is_parsed(tmp_path):
     path = tmp_path / "bus.txt"
     path.write_text(
         " (1622547830.084000)  can0  123   [2]  01 FF   '..'\n"
@@ -160,7 +161,7 @@ ASC_HEAD = "date Fre Jan 22 13:20:12.005 2021\nbase {base}  timestamps {times}\n
 
 
 @pytest.mark.parametrize("time", ["2026-1 04:29:36.229269", "2026-12-269", "2026-13-41 99:00:00"])
-def test_a_printed_frame_with_a_time_that_there_is_not_is_left_out(time, tmp_path):
+def test_candump_line_with_invalid_time_is_skipped(time, tmp_path):
     path = tmp_path / "printed.log"
     good = " (2026-12-24 04:29:36.229269)  can0  123   [1]  FF\n"
     path.write_text(good + f" ({time})  can0  124   [1]  FF\n" + good)
@@ -169,7 +170,7 @@ def test_a_printed_frame_with_a_time_that_there_is_not_is_left_out(time, tmp_pat
     assert notes.unreadable == 1
 
 
-def test_asc_with_decimal_numbers_and_times_since_the_last_event(tmp_path):
+def test_asc_with_decimal_numbers_and_relative_times(tmp_path):
     path = tmp_path / "bus.asc"
     path.write_text(
         ASC_HEAD.format(base="dec", times="relative")
@@ -199,7 +200,7 @@ def test_asc_with_a_broken_line_and_with_other_events(tmp_path):
     assert notes.examples[0].startswith(f"{path}:5: found '0.2 1  12")
 
 
-def test_asc_with_names_that_look_like_numbers_and_with_classic_frames_of_a_bus_with_can_fd(tmp_path):
+def test_asc_with_hex_like_names_and_classic_frames_on_fd_bus(tmp_path):
     path = tmp_path / "bus.asc"
     tail = "102203  133   {flags} e0006659 46500250 4b140250 20011736 2001040d"
     path.write_text(
@@ -219,7 +220,7 @@ def test_asc_with_names_that_look_like_numbers_and_with_classic_frames_of_a_bus_
     ]
 
 
-def test_a_trigger_long_after_the_start_does_not_move_times(tmp_path):
+def test_late_trigger_block_does_not_shift_times(tmp_path):
     path = tmp_path / "bus.asc"
     path.write_text(
         ASC_HEAD.format(base="hex", times="absolute")
@@ -257,7 +258,7 @@ def test_each_version_of_trc(version, tmp_path):
     "text",
     [
         "Tue Jun 01 11:43:50.084 2021",
-        "Tue Jun 01 11:43:50.84 2021",  # python-can: 84 ms
+        "Tue Jun 01 11:43:50.84 2021",  # python-can writes 84 ms this way
         "Tue Jun  1 11:43:50.084 am 2021",
         "Die Jun 01 11:43:50,084 2021",
         "mar. juin 01 11:43:50.084 2021",
@@ -268,7 +269,7 @@ def test_each_version_of_trc(version, tmp_path):
         "2021-06-01 11:43:50.084",
     ],
 )
-def test_dates_of_many_countries(text):
+def test_localised_dates_are_parsed(text):
     assert parse_date(text) == datetime.datetime.fromisoformat("2021-06-01T11:43:50.084")
 
 
@@ -280,11 +281,11 @@ def test_march_in_german_as_utf8_and_as_latin_1():
 
 
 @pytest.mark.parametrize("text", ["", "yesterday", "Tue Jun 31 11:43:50 2021", "Tue Jun 01 25:43:50 2021"])
-def test_no_date_is_invented(text):
+def test_invalid_date_parses_to_none(text):
     assert parse_date(text) is None
 
 
-def test_zones():
+def test_time_zone_names_are_parsed():
     assert zone_named("+02:00").utcoffset(None) == datetime.timedelta(hours=2)
     with pytest.raises(ValueError, match="expected a time zone such as UTC, Europe/Berlin"):
         zone_named("Berlin")
@@ -292,13 +293,13 @@ def test_zones():
 
 def test_an_existing_file_is_not_overwritten(tmp_path):
     (tmp_path / "bus.log").write_text("kept")
-    with pytest.raises(GatewayError, match="is there already"):
+    with pytest.raises(GatewayError, match="already exists"):
         open_writer(tmp_path / "bus.log", datetime.UTC)
     with pytest.raises(GatewayError, match=r"found .csv, expected .log, .asc, .blf, .trc"):
         open_writer(tmp_path / "bus.csv", datetime.UTC)
 
 
-def test_what_was_flushed_is_there_after_a_crash(tmp_path):
+def test_flushed_frames_are_readable_before_close(tmp_path):
     for ending in FORMATS:
         path = tmp_path / f"bus.{ending}"
         writer = open_writer(path, datetime.UTC)
@@ -329,58 +330,62 @@ def as_python_can(frame):
     )
 
 
-def same(one, other):
-    return one.equals(other, timestamp_delta=2e-6, check_channel=False)
+def same(message, other):
+    return message.equals(other, timestamp_delta=2e-6, check_channel=False)
 
 
 @pytest.mark.interop
 @pytest.mark.parametrize("ending", FORMATS)
-def test_python_can_reads_what_we_write(ending, tmp_path, monkeypatch):
+def test_python_can_reads_written_files(ending, tmp_path, monkeypatch):
     import can
 
-    ours = [one for one in FRAMES if ending != "trc" or not one.frame[0] & FD]  # takes its codes for lengths
-    path = written(tmp_path / f"bus.{ending}", ours)
+    # it misreads FD length codes
+    expected = [recorded for recorded in FRAMES if ending != "trc" or not recorded.frame[0] & FD]
+    path = written(tmp_path / f"bus.{ending}", expected)
     options = {"relative_timestamp": False} if ending == "asc" else {}
     with can.LogReader(path, **options) as reader:
-        theirs = list(reader)
-    offset = theirs[0].timestamp - FRAMES[0].frame[2] / 1e9  # ASC: it reads the time of this computer's zone
+        messages = list(reader)
+    offset = messages[0].timestamp - FRAMES[0].frame[2] / 1e9  # python-can reads ASC in the local time zone
     assert offset % 900 < 1e-3 or offset % 900 > 899.999
-    for one in theirs:
-        one.timestamp -= offset
-    assert len(theirs) == len(ours)
-    assert all(same(one, as_python_can(other)) for one, other in zip(theirs, ours, strict=True))
+    for message in messages:
+        message.timestamp -= offset
+    assert len(messages) == len(expected)
+    assert all(same(message, as_python_can(other)) for message, other in zip(messages, expected, strict=True))
 
 
 @pytest.mark.interop
 @pytest.mark.parametrize("ending", FORMATS)
-def test_we_read_what_python_can_writes(ending, tmp_path):
+def test_files_written_by_python_can_are_read(ending, tmp_path):
     import can
 
-    ours = [
-        one for one in FRAMES if ending != "trc" or not one.frame[0] & (FD | REMOTE)
-    ]  # it leaves them out
+    expected = [
+        recorded for recorded in FRAMES if ending != "trc" or not recorded.frame[0] & (FD | REMOTE)
+    ]  # python-can omits these frames
     path = tmp_path / f"bus.{ending}"
     with can.Logger(path) as logger:
-        for one in ours:
-            logger.on_message_received(as_python_can(one))
+        for recorded in expected:
+            logger.on_message_received(as_python_can(recorded))
     frames, notes = frames_of(path, zone_named(None) if ending == "asc" else datetime.UTC)
     assert notes.unreadable == 0
     assert [(frame[:2], is_sent) for frame, is_sent in frames] == [
-        (one.frame[:2], one.is_sent) for one in ours
+        (recorded.frame[:2], recorded.is_sent) for recorded in expected
     ]
-    assert all(abs(frame[2] - one.frame[2]) < 2000 for (frame, _), one in zip(frames, ours, strict=True))
+    assert all(
+        abs(frame[2] - recorded.frame[2]) < 2000
+        for (frame, _), recorded in zip(frames, expected, strict=True)
+    )
 
 
 @pytest.mark.parametrize("ending", FORMATS)
-def test_damaged_files_give_frames_or_a_reason(ending, tmp_path):
+def test_corrupt_files_yield_frames_or_gateway_error(ending, tmp_path):
     data = written(tmp_path / f"bus.{ending}", FRAMES * 3).read_bytes()
     chance = random.Random(ending)
     damaged = tmp_path / "damaged"
     for _ in range(300):
         content = bytearray(data)
         for _ in range(chance.randint(1, 8)):
-            place = chance.randrange(len(content))
-            content[place : place + chance.randint(0, 3)] = chance.randbytes(chance.randint(0, 4))
+            offset = chance.randrange(len(content))
+            content[offset : offset + chance.randint(0, 3)] = chance.randbytes(chance.randint(0, 4))
         damaged.write_bytes(content)
         try:
             frames, _ = frames_of(damaged)
@@ -389,16 +394,18 @@ def test_damaged_files_give_frames_or_a_reason(ending, tmp_path):
         assert [frame for frame, _ in frames if len(frame[1]) > 64 or frame[0] >= 1 << 35] == []
 
 
-def test_a_container_that_grows_without_end_is_left_out(tmp_path, monkeypatch):
+def test_oversized_blf_container_is_skipped(tmp_path, monkeypatch):
     monkeypatch.setattr(blf, "_CONTAINER_BYTES_MAX", 1000)
     path = written(tmp_path / "bus.blf", FRAMES * 10)
     frames, notes = frames_of(path)
     assert frames == []
-    assert notes.examples == [f"{path}:container: found 'a longer one', expected at most 1000 bytes"]
+    assert notes.examples == [
+        f"{path}:container: found 'an oversized container', expected at most 1000 bytes"
+    ]
 
 
 @pytest.mark.parametrize(
     ("name", "number"), [("can0", 1), ("vcan1", 2), ("3", 3), ("PCAN_USBBUS2", 1), ("239.74.163.2", 1)]
 )
-def test_only_interfaces_that_are_counted_give_a_number_of_their_channel(name, number):
+def test_channel_number_is_derived_only_from_numbered_interfaces(name, number):
     assert channel_number(name) == number

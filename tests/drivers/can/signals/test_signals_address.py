@@ -1,4 +1,4 @@
-"""How users write where a signal is."""
+"""Tests for parsing signal addresses."""
 
 import pytest
 from pydantic_core import PydanticCustomError
@@ -21,14 +21,14 @@ from drivers.can.wire.frame import EXTENDED
         ("0x123:0|4@1+=2:8|4@1+ = 1:24|16@1+", 0x123, "0|4@1+=2:8|4@1+=1:24|16@1+"),
     ],
 )
-def test_bits(text, identifier, bits):
-    found = parse(text)
-    assert isinstance(found, BitField)
-    assert (found.identifier, found.signal.name) == (identifier, bits)
-    assert parse(str(found)) == found
+def test_bit_field_addresses_are_parsed(text, identifier, bits):
+    parsed = parse(text)
+    assert isinstance(parsed, BitField)
+    assert (parsed.identifier, parsed.signal.name) == (identifier, bits)
+    assert parse(str(parsed)) == parsed
 
 
-def test_bits_of_a_pgn_and_names():
+def test_pgn_and_named_addresses_are_parsed():
     pgn = parse("pgn:61444:24|16@1+ (0.125,0)")
     assert (pgn.identifier, pgn.is_pgn, pgn.signal.scale) == (61444, True, 0.125)
     assert parse("EEC1.EngineSpeed") == NamedSignal("EEC1", "EngineSpeed")
@@ -41,16 +41,16 @@ def test_bits_of_a_pgn_and_names():
     ("text", "expected"),
     [
         ("0x123:24|16", "an identifier and bits as in DBC files"),
-        ("0x123:24|0@1+", "a length from 1 bit"),
+        ("0x123:24|0@1+", "a length of at least 1 bit"),
         ("0x123:0|24@1f", "16, 32 or 64 bits"),
         ("0x123:0|8@1+ (0,5)", "a number other than 0"),
         ("0x123:0|8@1+ (1..2,5)", "a number such as 0.125"),
-        ("0x20000000:0|8@1+", "an identifier of 29 bits, up to 0x1FFFFFFF"),
+        ("0x20000000:0|8@1+", "a 29-bit identifier up to 0x1FFFFFFF"),
         ("pgn:300000:0|8@1+", "a PGN from 0 to 262143"),
-        ("0x123:hello=2:0|8@1+", "whole bits and their value, such as 0|8@1+=2"),
+        ("0x123:hello=2:0|8@1+", "an unscaled integer bit field and its value, such as 0|8@1+=2"),
     ],
 )
-def test_wrong_ones(text, expected):
-    with pytest.raises(PydanticCustomError) as fault:
+def test_invalid_addresses_are_rejected(text, expected):
+    with pytest.raises(PydanticCustomError) as raised:
         parse(text)
-    assert expected in fault.value.message()
+    assert expected in raised.value.message()

@@ -1,4 +1,4 @@
-"""Values equal to those of cantools, for every message of every shared database that it loads, both ways."""
+"""Compare decoding and encoding with cantools for every message of every shared database that it can load."""
 
 import logging
 import math
@@ -13,7 +13,7 @@ from drivers.can.signals.encoding import compose
 from gateway.core.quality import BAD
 
 SHARED = Path(__file__).parents[5] / "shared" / "can" / "dbc"
-FILES = sorted(one for one in SHARED.glob("*/*.*") if one.suffix in {".dbc", ".kcd", ".sym", ".arxml"})
+FILES = sorted(path for path in SHARED.glob("*/*.*") if path.suffix in {".dbc", ".kcd", ".sym", ".arxml"})
 PAYLOADS = 20
 
 pytestmark = pytest.mark.skipif(not FILES, reason="the shared databases are not there")
@@ -23,14 +23,16 @@ def cantools_messages(file):
     cantools = pytest.importorskip("cantools")
     logging.getLogger("cantools").setLevel(logging.ERROR)
     try:
-        found = cantools.database.load_file(file, strict=False)
+        database = cantools.database.load_file(file, strict=False)
     except cantools.database.UnsupportedDatabaseFormatError:
         pytest.skip("cantools refuses the file")
-    return {(one.name, one.frame_id): one for one in found.messages if not one.is_container}
+    return {
+        (message.name, message.frame_id): message for message in database.messages if not message.is_container
+    }
 
 
 def payload(message, dice):
-    """Random, but with values of the multiplexers that some signal belongs to."""
+    """Return a random payload whose multiplexer values select at least one signal."""
     data = dice.randbytes(message.length)
     chosen = {}
     for signal in dice.sample(message.signals, len(message.signals)):
@@ -38,13 +40,13 @@ def payload(message, dice):
             multiplexer = message.by_name[signal.selection.multiplexer]
             value = signal.selection.first * multiplexer.scale + multiplexer.offset
             chosen.setdefault(multiplexer.name, value)
-    for name, value in chosen.items():  # one by one: some belong to a value of another
+    for name, value in chosen.items():  # one at a time, because multiplexers can be nested
         data = compose(message, {name: value}, data, made_later=message.by_name)
     return data
 
 
 def decoded_by_cantools(message, data):
-    """None where cantools knows no such multiplexer value: it then refuses the whole frame."""
+    """Decode with cantools. Return None if it rejects the frame because of an unknown multiplexer value."""
     from cantools.database import DecodeError
 
     try:
@@ -53,17 +55,17 @@ def decoded_by_cantools(message, data):
         return None
 
 
-def is_same(found, expected):
-    return math.isclose(found, expected, rel_tol=1e-12, abs_tol=1e-9)
+def is_same(actual, expected):
+    return math.isclose(actual, expected, rel_tol=1e-12, abs_tol=1e-9)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("file", FILES, ids=lambda one: one.name)
-def test_values_and_frames_are_those_of_cantools(file):
+@pytest.mark.parametrize("file", FILES, ids=lambda path: path.name)
+def test_values_and_frames_match_cantools(file):
     peers = cantools_messages(file)
     messages = load_databases([file]).messages
     dice, compared = random.Random(file.name), 0
-    assert {(one.name, one.identifier & 0x1FFFFFFF) for one in messages} == set(peers)
+    assert {(message.name, message.identifier & 0x1FFFFFFF) for message in messages} == set(peers)
     for message in messages:
         peer = peers[message.name, message.identifier & 0x1FFFFFFF]
         names = [signal.name for signal in message.signals]
@@ -75,34 +77,36 @@ def test_values_and_frames_are_those_of_cantools(file):
             if expected is None:
                 continue
             qualities = [quality] * len(names) if quality == 0 else quality
-            there = {name for name, one in zip(names, qualities, strict=True) if one != ELSEWHERE}
-            assert there == set(expected), message
+            present = {name for name, code in zip(names, qualities, strict=True) if code != ELSEWHERE}
+            assert present == set(expected), message
             good = {}
-            for name, value, one in zip(names, values, qualities, strict=True):
-                if not one & BAD:
+            for name, value, code in zip(names, values, qualities, strict=True):
+                if not code & BAD:
                     assert is_same(value, expected[name]), (message.name, name)
                     good[name] = value
                     compared += 1
             composed = compose(message, unlimited(message, good), data)
             assert composed == data, message
-    assert compared or not any(one.end <= message.length for message in messages for one in message.signals)
+    assert compared or not any(
+        signal.end <= message.length for message in messages for signal in message.signals
+    )
 
 
 def unlimited(message, values):
-    """Those that a command may set: random payloads are often outside the range of the database."""
+    """Return the values that a command may set. Random payloads are often outside the database's range."""
     allowed = {}
     for name, value in values.items():
         signal = message.by_name[name]
         low = -math.inf if signal.low is None else signal.low
         high = math.inf if signal.high is None else signal.high
-        is_exact = not (signal.is_float and signal.offset)  # else small numbers are lost in the sum
+        is_exact = not (signal.is_float and signal.offset)  # the offset would round small floats away
         if is_exact and low <= value <= high:
             allowed[name] = value
     return allowed
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda one: one.name)
-def test_messages_are_described_as_by_cantools(file):
+@pytest.mark.parametrize("file", FILES, ids=lambda path: path.name)
+def test_message_definitions_match_cantools(file):
     peers = cantools_messages(file)
     for message in load_databases([file]).messages:
         peer = peers[message.name, message.identifier & 0x1FFFFFFF]
@@ -116,15 +120,15 @@ def test_messages_are_described_as_by_cantools(file):
             other = described[signal.name]
             names = {raw: str(text) for raw, text in (other.choices or {}).items()}
             assert dict(signal.labels).keys() == names.keys()
-            if "".join(names.values()).isascii():  # cantools reads UTF-8 as another encoding
+            if "".join(names.values()).isascii():  # cantools decodes UTF-8 with a different encoding
                 assert dict(signal.labels) == names
             assert (signal.scale, signal.offset, signal.spn) == (other.scale, other.offset, other.spn)
             assert (signal.selection is None) is (other.multiplexer_ids is None)
 
 
-def test_a_database_that_cantools_refuses_works_without_its_faulty_messages():
+def test_database_rejected_by_cantools_loads_without_invalid_messages():
     database = load_databases([SHARED / "opendbc" / "toyota_2017_ref_pt.dbc"])
-    left_out = [one for one in database.problems if not one.is_warning]
+    left_out = [problem for problem in database.problems if not problem.is_warning]
     assert (len(database.messages), len(left_out)) == (111, 32)
     assert str(left_out[0]).startswith(
         "toyota_2017_ref_pt.dbc:387: found the identifier 0x40140639 of BDB1F01_14,"

@@ -1,4 +1,4 @@
-"""Frames to values: what is short, reserved, or belongs to another multiplexer value."""
+"""Tests for decoding frames: short frames, reserved values and multiplexed signals."""
 
 import struct
 
@@ -17,22 +17,22 @@ def message(*signals, length=8, **more):
     return Message(name="Engine", identifier=0x123, length=length, signals=signals, **more)
 
 
-def decoded(one, data, kinds=None):
-    names = [part.name for part in one.signals]
-    values, quality = compile_decoder(one, names, kinds)(data)
+def decoded(definition, data, kinds=None):
+    names = [part.name for part in definition.signals]
+    values, quality = compile_decoder(definition, names, kinds)(data)
     return dict(
         zip(names, zip(values, [quality] * len(names) if quality == 0 else quality, strict=True), strict=True)
     )
 
 
-def test_a_short_frame_has_the_signals_that_fit_and_a_long_one_has_all():
+def test_short_frame_yields_signals_that_fit_and_long_frame_yields_all():
     engine = message(signal("A", 0, 16), signal("B", 23, 16, is_big_endian=True), signal("C", 40, 8))
     data = bytes.fromhex("3412 5678 00 09")
     assert decoded(engine, data) == {"A": (0x1234, 0), "B": (0x5678, 0), "C": (9, 0)}
     assert decoded(engine, data + b"\xff" * 58) == decoded(engine, data)
     assert decoded(engine, data[:4]) == {"A": (0x1234, 0), "B": (0x5678, 0), "C": (None, TOO_SHORT)}
     assert decoded(engine, data[:3]) == {"A": (0x1234, 0), "B": (None, TOO_SHORT), "C": (None, TOO_SHORT)}
-    assert {one for _, one in decoded(engine, b"").values()} == {TOO_SHORT}
+    assert {quality for _, quality in decoded(engine, b"").values()} == {TOO_SHORT}
 
 
 @pytest.mark.parametrize(
@@ -54,19 +54,19 @@ def test_a_short_frame_has_the_signals_that_fit_and_a_long_one_has_all():
         (1, 1, (1, 0)),
     ],
 )
-def test_reserved_values_of_j1939_are_no_numbers(length, raw, expected):
+def test_j1939_reserved_values_give_bad_quality(length, raw, expected):
     data = raw.to_bytes(8, "little")
     assert decoded(message(signal("A", 0, length), is_j1939=True), data)["A"] == expected
     assert decoded(message(signal("A", 0, length)), data)["A"] == (raw, 0)
 
 
-def test_a_state_that_the_database_names_is_one_on_j1939_too():
+def test_labelled_state_overrides_j1939_reserved_value():
     named = signal("Mode", 0, 2, labels=((2, "Speed control"), (3, "Not available")))
     assert decoded(message(named, is_j1939=True), b"\x02")["Mode"] == (2, 0)
     assert decoded(message(named, is_j1939=True), b"\x03")["Mode"] == (None, NOT_AVAILABLE)
 
 
-def test_named_values_beyond_the_range_are_no_measurements():
+def test_labelled_values_outside_the_range_give_bad_quality():
     level = signal("Level", 0, 7, low=0, high=100, labels=((126, "Init"), (127, "Fehler"), (50, "half")))
     tank = message(level, signal("Speed", 8, 10, scale=0.5, low=0, high=600, labels=((1023, "SPEED_SNA"),)))
     assert decoded(tank, bytes((50, 10, 0))) == {"Level": (50, 0), "Speed": (5.0, 0)}
@@ -78,16 +78,16 @@ def test_named_values_beyond_the_range_are_no_measurements():
     assert decoded(tank, bytes((110, 10, 0)))["Level"] == (
         110,
         0,
-    )  # the database may be wrong about its range
+    )  # the range in the database may be wrong
 
 
-def test_states_that_are_called_errors_are_states():
+def test_state_labelled_error_is_a_valid_value():
     door = signal("Door", 0, 2, labels=((0, "closed"), (1, "open"), (2, "error"), (3, "invalid")))
     assert decoded(message(door), b"\x02")["Door"] == (2, 0)
     assert decoded(message(door), b"\x03")["Door"] == (None, NOT_AVAILABLE)
 
 
-def test_what_is_no_number_is_bad():
+def test_nan_and_infinity_give_bad_quality():
     level = message(signal("Level", 0, 32, is_float=True), signal("Rest", 32, 32, is_float=True))
     data = struct.pack("<ff", float("nan"), 1.5)
     assert decoded(level, data) == {"Level": (None, NOT_AVAILABLE), "Rest": (1.5, 0)}
@@ -95,28 +95,28 @@ def test_what_is_no_number_is_bad():
 
 
 def test_scaled_values_are_rounded_once():
-    one = message(
+    definition = message(
         signal("A", 0, 16, scale=0.1), signal("B", 16, 16, scale=0.01, offset=-40.05, is_signed=True)
     )
-    found = decoded(one, struct.pack("<Hh", 3, -7))
-    assert found == {"A": (0.3, 0), "B": (-40.12, 0)}
+    result = decoded(definition, struct.pack("<Hh", 3, -7))
+    assert result == {"A": (0.3, 0), "B": (-40.12, 0)}
 
 
 def test_values_have_the_type_of_their_tag():
     mode = signal("Mode", 0, 8, labels=((1, "on"),))
-    one = message(
+    definition = message(
         mode, signal("Count", 8, 8), signal("Flag", 16, 1), signal("Raw", 24, 16), signal("Text", 40, 24)
     )
     kinds = [ValueType.STRING, ValueType.FLOAT, ValueType.BOOL, ValueType.BYTES, ValueType.STRING]
-    found = decoded(one, b"\x01\x05\x01\x0a\x0bAB\x00", kinds)
-    values = {name: value for name, (value, _) in found.items()}
+    result = decoded(definition, b"\x01\x05\x01\x0a\x0bAB\x00", kinds)
+    values = {name: value for name, (value, _) in result.items()}
     assert values == {"Mode": "on", "Count": 5.0, "Flag": True, "Raw": b"\x0a\x0b", "Text": "AB"}
     assert isinstance(values["Count"], float)
     assert values["Flag"] is True
 
 
 def multiplexed():
-    """The multiplexer stands behind what it selects; a second one is below it."""
+    """Return a message with two nested multiplexers, located after the signals that they select."""
     first, second = Selection("Top", (range(1, 2),)), Selection("Top", (range(2, 5), range(9, 10)))
     return message(
         signal("A", 0, 8, selection=first),
@@ -137,12 +137,12 @@ def multiplexed():
         ("05 06 07 00 00 00 08 63", {"Top": 0x63, "Always": 8}),
     ],
 )
-def test_multiplexers_say_what_is_in_the_frame(frame, there):
-    found = decoded(multiplexed(), bytes.fromhex(frame))
-    assert {name: value for name, (value, one) in found.items() if one != ELSEWHERE} == there
+def test_multiplexers_select_the_signals_in_a_frame(frame, there):
+    result = decoded(multiplexed(), bytes.fromhex(frame))
+    assert {name: value for name, (value, quality) in result.items() if quality != ELSEWHERE} == there
 
 
-def test_a_frame_that_ends_before_its_multiplexer_has_none_of_its_signals():
-    found = decoded(multiplexed(), bytes.fromhex("05060700000000"))
-    assert found["Always"] == (0, 0)
-    assert {found[name][1] for name in ("A", "B", "C", "Below", "Top")} == {TOO_SHORT}
+def test_frame_ending_before_multiplexer_has_no_multiplexed_signals():
+    result = decoded(multiplexed(), bytes.fromhex("05060700000000"))
+    assert result["Always"] == (0, 0)
+    assert {result[name][1] for name in ("A", "B", "C", "Below", "Top")} == {TOO_SHORT}

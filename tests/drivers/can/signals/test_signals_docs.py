@@ -1,4 +1,4 @@
-"""The page about databases and signals: its example is a site without a fault."""
+"""Tests that the examples in the README about databases and signals are valid configurations."""
 
 import re
 from pathlib import Path
@@ -23,7 +23,7 @@ def test_the_examples_work(tmp_path):
     more = messages.replace("\n", "\n    ").replace("Brake", "Pump")
     for text in (site, re.sub(r"messages:\n.*\n    tags", f"{more}tags", site)):
         (tmp_path / "gateway.yaml").write_text(text)
-        found = load(tmp_path / "gateway.yaml", kinds())
-        parts = compile_link(found.links["machine"], found.devices_of("machine"), found.scans)
+        config = load(tmp_path / "gateway.yaml", kinds())
+        parts = compile_link(config.links["machine"], config.devices_of("machine"), config.scans)
         assert not parts.problems
         assert len(parts.devices[0].tags) == 5

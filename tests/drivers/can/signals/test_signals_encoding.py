@@ -1,4 +1,4 @@
-"""Values to frames: the other signals are never invented."""
+"""Tests for encoding values into frames. The values of the other signals are never guessed."""
 
 import pytest
 
@@ -15,14 +15,14 @@ MODE = signal("Mode", 23, 4, is_big_endian=True, labels=((0, "off"), (3, "auto")
 PUMP = Message(name="Pump", identifier=0x200, length=4, signals=(SPEED, MODE))
 
 
-def test_one_signal_is_written_and_every_other_bit_stays():
+def test_writing_one_signal_preserves_all_other_bits():
     last = bytes.fromhex("00005a99")
     assert compose(PUMP, {"Speed": 1200}, last) == bytes.fromhex("60095a99")
     assert compose(PUMP, {"Mode": "auto"}, last) == bytes.fromhex("00003a99")
     assert compose(PUMP, {"Mode": 15}, last) == bytes.fromhex("0000fa99")
 
 
-def test_without_a_frame_the_others_have_their_start_values_or_it_is_refused():
+def test_other_signals_need_start_values_without_a_previous_frame():
     with pytest.raises(ValueError, match=r"no frame of Pump \(0x200\) yet and no start value of Mode"):
         compose(PUMP, {"Speed": 1200}, None)
     started = Message(
@@ -31,7 +31,7 @@ def test_without_a_frame_the_others_have_their_start_values_or_it_is_refused():
     assert compose(started, {"Speed": 1200}, None) == bytes.fromhex("60090200")
 
 
-def test_on_j1939_the_others_are_not_available():
+def test_unwritten_j1939_signals_are_sent_as_not_available():
     control = Message(
         name="TSC1", identifier=0, length=4, signals=(SPEED, signal("Mode", 16, 2)), is_j1939=True
     )
@@ -41,19 +41,19 @@ def test_on_j1939_the_others_are_not_available():
 @pytest.mark.parametrize(
     ("values", "said"),
     [
-        ({"Speed": 3001}, "found 3001 for Speed, expected 0 to 3000 rpm, as the database has it"),
+        ({"Speed": 3001}, "found 3001 for Speed, expected 0 to 3000 rpm, as defined in the database"),
         ({"Speed": float("nan")}, "expected a number"),
         ({"Speed": None}, "expected a number"),
-        ({"Mode": 16}, "found 16 for Mode, expected 0 to 15, which fits into its bits"),
+        ({"Mode": 16}, "found 16 for Mode, expected 0 to 15, the range of its bits"),
         ({"Mode": "fast"}, "found 'fast' for Mode, expected off or auto"),
     ],
 )
-def test_what_does_not_fit_is_refused(values, said):
+def test_invalid_values_are_rejected(values, said):
     with pytest.raises(ValueError, match=said):
         compose(PUMP, values, bytes(4))
 
 
-def test_a_range_may_have_one_end():
+def test_range_may_have_only_one_limit():
     message = Message(
         name="X",
         identifier=0,
@@ -67,10 +67,10 @@ def test_a_range_may_have_one_end():
     assert compose(message, {"A": 200, "B": 0}, b"\0\7") == b"\xc8\0"
 
 
-def test_a_value_that_would_say_that_there_is_none_is_refused():
+def test_reserved_j1939_value_is_rejected():
     control = Message(name="X", identifier=0, length=1, signals=(signal("A", 0, 8),), is_j1939=True)
     assert compose(control, {"A": 250}, None) == b"\xfa"
-    with pytest.raises(ValueError, match="its bits would say that there is none"):
+    with pytest.raises(ValueError, match="this one is reserved to mean no valid value"):
         compose(control, {"A": 255}, None)
 
 
@@ -87,14 +87,15 @@ MOTOR = Message(
 )
 
 
-def test_a_signal_goes_with_its_multiplexer_value():
+def test_signal_is_sent_with_its_multiplexer_value():
     assert compose(MOTOR, {"Left": 9}, b"\x01\x05\x77") == b"\x01\x09\x77"
-    assert compose(MOTOR, {"Right": 9}, b"\x06\x05\x77") == b"\x06\x09\x77"  # one of its values is there
+    # the multiplexer already selects it
+    assert compose(MOTOR, {"Right": 9}, b"\x06\x05\x77") == b"\x06\x09\x77"
     with pytest.raises(ValueError, match="found Which = 1 with Right, expected 2 or 5 to 7"):
         compose(MOTOR, {"Right": 9, "Which": 1}, b"\x01\x05\x77")
 
 
-def test_what_comes_with_another_multiplexer_value_is_that_of_an_earlier_frame():
+def test_switching_multiplexer_takes_other_signals_from_earlier_frame():
     with pytest.raises(ValueError, match="no start value of Trim"):
         compose(MOTOR, {"Right": 9}, b"\x01\x05\x77")
     assert (
@@ -102,7 +103,7 @@ def test_what_comes_with_another_multiplexer_value_is_that_of_an_earlier_frame()
     )
 
 
-def test_bits_without_a_database_need_a_frame():
+def test_bit_field_without_database_requires_a_previous_frame():
     partial = Message(
         name="0x400", identifier=0x400, length=2, signals=(signal("8|8@1+", 8, 8),), is_partial=True
     )

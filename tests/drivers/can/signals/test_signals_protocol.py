@@ -1,4 +1,4 @@
-"""Plain messages by their identifier: what tags show, what is missing, what is sent."""
+"""Tests for raw CAN messages addressed by identifier: tag values, missing messages and writes."""
 
 import pytest
 
@@ -41,12 +41,12 @@ TAGS = """devices:
 
 
 def rig(folder, *, keys="", write="", database=DATABASE):
-    made = Rig(folder, TAGS.format(keys=keys, write=write), database)
-    assert made.problems == []
-    return made
+    pump = Rig(folder, TAGS.format(keys=keys, write=write), database)
+    assert pump.problems == []
+    return pump
 
 
-def test_tags_show_their_signals(tmp_path):
+def test_tags_report_their_signal_values(tmp_path):
     pump = rig(tmp_path)
     pump.receive(0x181, "70 17 01 00 00 00 00 00")
     assert (pump.shown("speed"), pump.shown("running")) == ((3000.0, "good"), (True, "good"))
@@ -54,7 +54,7 @@ def test_tags_show_their_signals(tmp_path):
     assert pump.shown("level") == (None, "bad/not-yet-read")
 
 
-def test_bits_need_no_database(tmp_path):
+def test_bit_fields_need_no_database(tmp_path):
     text = """devices:
   pump:
     link: bus
@@ -69,7 +69,7 @@ def test_bits_need_no_database(tmp_path):
     assert (pump.shown("speed"), pump.shown("raw")) == ((5.0, "good"), (-1, "good"))
 
 
-def test_repeated_frames_are_told_a_few_times_a_second(tmp_path):
+def test_repeated_frames_are_reported_a_few_times_per_second(tmp_path):
     pump = rig(tmp_path)
     for _ in range(100):
         pump.receive(0x181, "7017010000000000")
@@ -77,7 +77,7 @@ def test_repeated_frames_are_told_a_few_times_a_second(tmp_path):
     assert 4 <= pump.taken <= 5
 
 
-def test_a_message_that_no_longer_comes_is_stale_then_bad_and_good_again(tmp_path):
+def test_missing_message_goes_stale_then_bad_and_recovers(tmp_path):
     pump = rig(tmp_path)
     for _ in range(10):
         pump.receive(0x181, "7017010000000000")
@@ -87,7 +87,7 @@ def test_a_message_that_no_longer_comes_is_stale_then_bad_and_good_again(tmp_pat
     assert pump.shown("speed") == (3000.0, "uncertain/stale")
     pump.pass_ms(1000)
     assert pump.shown("speed") == (None, "bad/stale")
-    assert pump.states == {"pump": "none of its messages come any more"}
+    assert pump.states == {"pump": "all of its messages have stopped arriving"}
     pump.receive(0x181, "7017010000000000")  # the same data as before
     assert pump.shown("speed") == (3000.0, "good")
 
@@ -101,34 +101,34 @@ def test_signals_of_other_multiplexer_values_keep_their_last_value(tmp_path):
         (7, "good"),
         (False, "good"),
     )
-    pump.receive(0x182, "01 05 01")  # as two frames ago: what they share has changed since
+    pump.receive(0x182, "01 05 01")  # same as two frames ago, but the shared signal has changed since
     assert pump.shown("ready") == (True, "good")
 
 
-def test_an_unknown_multiplexer_value_is_counted_and_the_others_are_taken(tmp_path):
+def test_unknown_multiplexer_value_is_counted_and_other_signals_decoded(tmp_path):
     pump = rig(tmp_path)
     pump.receive(0x182, "09 05 01")
     assert (pump.shown("ready"), pump.shown("level")) == ((True, "good"), (None, "bad/not-yet-read"))
     assert pump.protocol.counters()["frames with an unknown multiplexer value"] == 1
 
 
-def test_a_wrong_checksum_or_counter_drops_the_message_until_its_values_are_stale(tmp_path):
+def test_wrong_checksum_or_counter_drops_frames_and_values_go_stale(tmp_path):
     pump = rig(tmp_path, keys="messages: {Pump: {checksum: Crc, counter: Alive}}")
 
     def frame(speed, counter):
         data = bytes((speed, 0, 0, 0, 0, 0, counter))
         return (data + bytes((crc8(data),))).hex()
 
-    for turn in range(4):
-        pump.receive(0x181, frame(10 + turn, turn))
+    for step in range(4):
+        pump.receive(0x181, frame(10 + step, step))
         pump.pass_ms(100)
     assert pump.shown("speed") == (6.5, "good")
-    for _ in range(8):  # its counter stands still
+    for _ in range(8):  # the counter is stuck
         pump.receive(0x181, frame(20, 3))
         pump.pass_ms(100)
     assert pump.shown("speed") == (6.5, "uncertain/stale")
-    for turn in range(12):
-        pump.receive(0x181, frame(20, turn)[:-2] + "00")
+    for step in range(12):
+        pump.receive(0x181, frame(20, step)[:-2] + "00")
         pump.pass_ms(100)
     assert pump.shown("speed") == (None, "bad/stale")
     counts = pump.protocol.counters()
@@ -137,11 +137,11 @@ def test_a_wrong_checksum_or_counter_drops_the_message_until_its_values_are_stal
     assert pump.shown("speed") == (15.0, "good")
 
 
-def test_a_command_goes_into_a_whole_frame(tmp_path):
+def test_command_is_merged_into_a_complete_frame(tmp_path):
     pump = rig(tmp_path)
-    refused = pump.write("wish", 100)
-    assert refused is not None
-    assert refused.reason.startswith("found no frame of Wish (0x201) yet and no start value of Mode")
+    rejection = pump.write("wish", 100)
+    assert rejection is not None
+    assert rejection.reason.startswith("found no frame of Wish (0x201) yet and no start value of Mode")
     pump.receive(0x201, "0000 03 aa")
     assert pump.write("wish", 100) is None
     assert pump.write("mode", 1) is None
@@ -157,20 +157,20 @@ def test_a_command_goes_into_a_whole_frame(tmp_path):
     assert pump.write("mode", 2).reason == "the bus is down"
 
 
-def test_start_values_of_the_database_are_taken_where_nothing_was_seen(tmp_path):
+def test_start_values_are_used_if_no_frame_was_received(tmp_path):
     database = DATABASE + '\nBA_ "GenSigStartValue" SG_ 513 Mode 2;\n'
     pump = rig(tmp_path, database=database)
     assert pump.write("wish", 100) is None
     assert pump.sent[0][1].hex() == "c8000200"
 
 
-def test_a_repeated_message_stops_when_its_value_is_old(tmp_path):
+def test_repeated_message_stops_after_its_duration(tmp_path):
     pump = rig(tmp_path, write="every: 100ms, for: 1s")
     pump.receive(0x201, "00000300")
     assert pump.write("wish", 100) is None
     pump.pass_ms(500)
     assert len(pump.sent) == 6
-    assert pump.write("mode", 1) is None  # is sent at once, and then with the others
+    assert pump.write("mode", 1) is None  # sent immediately, then included in the repeats
     pump.pass_ms(10_000)
     assert len(pump.sent) == 11
     assert {data.hex() for _, data, _ in pump.sent[6:]} == {"c8000100"}
@@ -188,38 +188,38 @@ def test_a_repeated_message_stops_when_its_value_is_old(tmp_path):
         (
             "Pump.Speed",
             "Pump.Speeed",
-            "found the signal 'Speeed', which Pump does not have, expected Speed, Run",
+            "found the signal 'Speeed', which is not in Pump, expected Speed, Run",
         ),
         (
             "at: Pages.Level",
             "at: Pump.Speed, type: int",
-            "found type: int for Speed, which has fractions, expected type: float",
+            "found type: int for Speed, which can have fractional values, expected type: float",
         ),
-        ("at: Pages.Level", 'at: "0x123:0|99999@1+"', "expected a length from 1 bit"),
-        ("at: Pages.Level", 'at: "0x123:60|16@1+"', "bits in byte 9, counted from 0, expected bytes 0 to 7"),
+        ("at: Pages.Level", 'at: "0x123:0|99999@1+"', "expected a length of at least 1 bit"),
+        ("at: Pages.Level", 'at: "0x123:60|16@1+"', "bits in byte 9, counting from 0, expected bytes 0 to 7"),
     ],
 )
-def test_what_is_wrong_with_a_tag_is_said_at_its_place(tmp_path, old, new, said):
+def test_tag_errors_are_reported_with_their_location(tmp_path, old, new, said):
     text = TAGS.format(keys="", write="").replace(old, new, 1)
     try:
-        found = Rig(tmp_path, text, DATABASE).problems
-    except ConfigError as error:  # the model itself finds it
-        found = str(error).splitlines()
-    assert len(found) == 1
-    assert said in found[0]
-    assert "gateway.yaml:" in found[0]
+        problems = Rig(tmp_path, text, DATABASE).problems
+    except ConfigError as error:  # detected by model validation
+        problems = str(error).splitlines()
+    assert len(problems) == 1
+    assert said in problems[0]
+    assert "gateway.yaml:" in problems[0]
 
 
-def test_a_tag_of_a_faulty_message_is_told_where_the_fault_is(tmp_path):
+def test_tag_of_invalid_message_points_to_the_database_error(tmp_path):
     database = DATABASE.replace("BO_ 385 Pump", "BO_ 5000 Pump")
-    found = Rig(tmp_path, TAGS.format(keys="", write=""), database).problems
+    problems = Rig(tmp_path, TAGS.format(keys="", write=""), database).problems
     assert (
-        "the message 'Pump': it was left out, expected the database mended at machine.dbc:2: found the ident"
-        in found[0]
+        "the message 'Pump': it was skipped as invalid, expected a corrected database: machine.dbc:2: found "
+        "the ident" in problems[0]
     )
 
 
-def test_pages_of_a_message_need_no_database(tmp_path):
+def test_multiplexed_bit_fields_need_no_database(tmp_path):
     text = """devices:
   battery:
     link: bus
@@ -236,7 +236,7 @@ def test_pages_of_a_message_need_no_database(tmp_path):
     assert battery.shown("voltage") == (None, "bad/invalid")
 
 
-def test_long_messages_go_out_as_frames_of_can_fd(tmp_path):
+def test_long_messages_are_sent_as_can_fd_frames(tmp_path):
     database = """BO_ 512 Long: 10 X
  SG_ Wish : 64|16@1+ (1,0) [0|0] "" X
 BO_ 514 Slow: 4 X
@@ -261,7 +261,7 @@ BA_ "CANFD_BRS" BO_ 514 0;
     assert (slow, slow_data.hex()) == (0x202 | FD, "02000000")
 
 
-def test_states_by_their_names(tmp_path):
+def test_states_are_read_and_written_by_label(tmp_path):
     database = 'BO_ 512 Gear: 1 X\n SG_ Lever : 0|8@1+ (1,0) [0|0] "" X\nVAL_ 512 Lever 0 "P" 3 "D" ;\n'
     text = "devices: {car: {link: bus, tags: {lever: {at: Gear.Lever, type: string, write: {}}}}}"
     car = Rig(tmp_path, text, database)
@@ -281,7 +281,7 @@ def test_states_by_their_names(tmp_path):
         ("verify: readback, answer: mode", (0.0, "good")),
     ],
 )
-def test_what_was_sent_is_no_answer_of_the_device(tmp_path, write, shown):
+def test_sent_value_does_not_count_as_readback(tmp_path, write, shown):
     pump = rig(tmp_path, write=write)
     pump.receive(0x201, "00000300")
     assert pump.write("wish", 100) is None

@@ -1,4 +1,4 @@
-"""Random frames and spoilt databases: nothing raises, hangs or grows."""
+"""Random frames and corrupt databases cause no exceptions, hangs or memory growth."""
 
 import random
 import tracemalloc
@@ -25,7 +25,7 @@ SG_MUL_VAL_ 1 Float Page 2-2;
 
 
 class Counted:
-    """Readings that count."""
+    """Fake `Readings` that counts the values it receives."""
 
     values = 0
 
@@ -35,7 +35,7 @@ class Counted:
         self.values += len(values)
 
 
-def test_random_frames_cost_no_memory():
+def test_random_frames_use_bounded_memory():
     (message,) = read_dbc(DATABASE, "x.dbc").messages
     readings, dice = Counted(), random.Random(5)
     tags = [TagSignal(column, signal, signal.type) for column, signal in enumerate(message.signals)]
@@ -67,5 +67,5 @@ def test_random_frames_cost_no_memory():
     ],
     ids=lambda text: text.split("\n")[-2][:12] if "\n" in text else text[:12],
 )
-def test_spoilt_files_are_read_in_time(text):
+def test_corrupt_files_are_parsed_without_hanging(text):
     assert len(read_dbc(text, "x.dbc").problems) <= FAULTS_MAX + 1

@@ -67,7 +67,7 @@ def test_the_interval_of_a_page_is_learned(tmp_path, pages, rounds_to_learn):
     assert rig.shown("x")[1] != "good"
 
 
-def test_a_rare_page_is_stale_as_soon_as_its_message_stops(tmp_path):
+def test_rare_page_goes_stale_as_soon_as_its_message_stops(tmp_path):
     rig = multiplexed(tmp_path)
     send_pages(rig, ([1] + [0] * 79) * 3)
     rig.pass_ms(1200)
@@ -87,7 +87,7 @@ def test_one_outage_does_not_slow_a_page(tmp_path):
         ("Cyclic", False), ("CyclicAndEvent", False), ("NoMsgSendType", False),
     ],
 )  # fmt: skip
-def test_the_cycle_time_of_an_event_is_ignored(tmp_path, send_type, is_event):
+def test_cycle_time_of_event_driven_message_is_ignored(tmp_path, send_type, is_event):
     attribute = f'BA_DEF_ BO_ "GenMsgSendType" ENUM "{send_type}";\nBA_ "GenMsgSendType" BO_ 256 0;\n'
     database = HEAD + signal("X") + CYCLE + attribute
     rig = device(tmp_path, database)
@@ -99,7 +99,7 @@ def test_the_cycle_time_of_an_event_is_ignored(tmp_path, send_type, is_event):
     assert any(send_type in remark.text for remark in draft.remarks) is is_event
 
 
-def test_the_choice_between_nested_multiplexers_is_a_guess():
+def test_nested_multiplexer_choice_is_marked_as_guessed():
     database = HEAD + signal("P", "M", 0) + signal("Q", "m1M") + signal("X", "m2", 16)
     tags = read_messages(database.encode(), "m.dbc", kind="dbc").templates["B"].tags
     assert [tag.guessed for tag in tags.values()] == [(), (), ("multiplexer",)]

@@ -1,4 +1,4 @@
-"""`gateway import dbc`: the messages of a database as device maps that need no database."""
+"""Tests for `gateway import dbc`, which converts a database into self-contained device maps."""
 
 import pytest
 
@@ -41,29 +41,34 @@ EXPECTED = {
 
 
 def read(**options):
-    return next(one for one in FORMATS if one.name == "dbc").read(
+    return next(importer for importer in FORMATS if importer.name == "dbc").read(
         DATABASE.encode(), "a/machine.dbc", **options
     )
 
 
-def test_each_sender_is_a_map_that_works_as_it_is():
+def test_each_sender_becomes_a_valid_device_map():
     draft = read()
-    found = {name: {tag.name: tag.keys for tag in one.tags.values()} for name, one in draft.templates.items()}
-    assert found == EXPECTED
+    tags = {
+        name: {tag.name: tag.keys for tag in template.tags.values()}
+        for name, template in draft.templates.items()
+    }
+    assert tags == EXPECTED
     (remark,) = draft.remarks
     assert str(remark).startswith("a/machine.dbc:9:1: EEC1: guessed the source address: 0x00")
     assert draft.templates["machine"].keys == {"source": 0}
     assert faults_of(texts(draft, driver="can")) == []
 
 
-def test_only_some_messages():
+def test_messages_can_be_filtered_by_name():
     assert [*read(messages="EEC*, Nothing").templates] == ["machine"]
-    with pytest.raises(ConfigError, match="found no message like 'X', expected a name such as Pump"):
+    with pytest.raises(ConfigError, match="found no message matching 'X', expected a name such as Pump"):
         read(messages="X")
 
 
-def test_messages_of_can_fd_are_a_map_that_works_too():
+def test_can_fd_messages_give_a_valid_device_map():
     text = DATABASE.replace("Pages: 3", "Pages: 64").replace("m2 : 8|8", "m2 : 500|8")
-    draft = next(one for one in FORMATS if one.name == "dbc").read(text.encode(), "machine.dbc")
+    draft = next(importer for importer in FORMATS if importer.name == "dbc").read(
+        text.encode(), "machine.dbc"
+    )
     assert draft.templates["PUMP"].tags["Pages.Speed"].keys["at"] == "0x182:0|8@1+=2:500|8@1-"
     assert faults_of(texts(draft, driver="can")) == []

@@ -1,4 +1,4 @@
-"""`gateway can …`, `gateway probe can` and `gateway simulate can` as people type them."""
+"""Command-line tests for `gateway can …`, `gateway probe can` and `gateway simulate can`."""
 
 import asyncio
 import re
@@ -21,20 +21,20 @@ from tests.drivers.can.driver_rig import FRAMES, written
 VIRTUAL = ("--interface", "virtual")
 
 
-def gateway(*words, stdin=""):
-    return CliRunner().invoke(cli, [str(word) for word in words], input=stdin)
+def gateway(*args, stdin=""):
+    return CliRunner().invoke(cli, [str(arg) for arg in args], input=stdin)
 
 
 def frames_of(path):
-    return [one.frame[:2] for one in Recording(path, zone_named("UTC"))]
+    return [recorded.frame[:2] for recorded in Recording(path, zone_named("UTC"))]
 
 
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("can", "replay", "LOG", "can77"), "this machine has no interface can77"),
+        (("can", "replay", "LOG", "can77"), "no such interface can77"),
         (("can", "replay", "LOG", "ttyACM0", "--interface", "slcan"), "found slcan ttyACM0, where machines"),
-        (("simulate", "can", "ttyACM0", "--interface", "slcan"), "--transmit if it is meant"),
+        (("simulate", "can", "ttyACM0", "--interface", "slcan"), "use --transmit to send anyway"),
         (
             ("can", "replay", "LOG", "x", *VIRTUAL, "--speed", "fast"),
             "found 'fast', expected a factor such as",
@@ -49,39 +49,40 @@ def frames_of(path):
         (("can", "sniff", "/dev/ttyACM0"), "interface: slcan for a serial adapter"),
     ],
 )
-def test_what_cannot_be_done_is_said(words, said, tmp_path):
+def test_invalid_invocations_report_an_error(words, said, tmp_path):
     log = written(tmp_path / "bus.log", FRAMES)
-    done = gateway(*(log if word == "LOG" else word for word in words))
+    done = gateway(*(log if arg == "LOG" else arg for arg in words))
     assert done.exit_code != 0
     assert said in " ".join((done.output + str(done.exception or "")).split())
 
 
-def test_a_recording_in_another_format(tmp_path):
+def test_recording_is_converted_to_another_format(tmp_path):
     log = written(tmp_path / "bus.log", FRAMES)
     done = gateway("can", "convert", log, tmp_path / "bus.asc", "--zone", "Europe/Berlin")
     assert done.output == f"{tmp_path}/bus.asc: 7 frames\n"
     done = gateway("can", "convert", tmp_path / "bus.asc", tmp_path / "again.log", "--zone", "Europe/Berlin")
-    assert "has local times without their zone: Europe/Berlin was taken, see --zone" in done.output
+    assert "has local times without a time zone: assuming Europe/Berlin, see --zone" in done.output
     assert frames_of(tmp_path / "again.log") == frames_of(log)
     assert (tmp_path / "again.log").read_text() == log.read_text()
 
 
-def test_what_is_replayed_is_recorded(tmp_path):
+def test_replayed_frames_are_recorded(tmp_path):
     log = written(tmp_path / "bus.log", FRAMES)
     link = CanLink.model_validate(
         {"driver": "can", "channel": tmp_path.name, "interface": "virtual", "fd": True}
     )
 
-    async def both():
+    async def record_and_replay():
         recording = asyncio.create_task(record(link, tmp_path / "new.blf", zone=zone_named("UTC"), for_s=2.0))
         await asyncio.sleep(0.5)
-        one = Replay(log, zone=zone_named("UTC"), speed=None, channel=None)
-        await replay(link, one, for_s=None)
-        assert one.sent == len(FRAMES)
+        player = Replay(log, zone=zone_named("UTC"), speed=None, channel=None)
+        await replay(link, player, for_s=None)
+        assert player.sent == len(FRAMES)
         await recording
 
-    asyncio.run(both())
-    sent = [(one.frame[0] & ~ERROR_STATE, one.frame[1]) for one in FRAMES]  # it is the sender's own state
+    asyncio.run(record_and_replay())
+    # ESI is the sender's own state
+    sent = [(recorded.frame[0] & ~ERROR_STATE, recorded.frame[1]) for recorded in FRAMES]
     assert frames_of(tmp_path / "new.blf") == sent
 
 
@@ -93,19 +94,19 @@ def test_help_names_every_command():
 @pytest.mark.parametrize(
     ("kind", "is_allowed"), [("vcan", True), ("vxcan", True), ("can", False), ("slcan", False)]
 )
-def test_only_interfaces_between_programs_get_frames_unasked(kind, is_allowed, monkeypatch):
+def test_sending_on_physical_interface_requires_transmit_flag(kind, is_allowed, monkeypatch):
     monkeypatch.setattr(bus, "read_interface", lambda name: InterfaceState(name=name, is_up=True, kind=kind))
     link = CanLink.model_validate({"driver": "can", "channel": "can0"})
     assert bus.is_virtual(link) is is_allowed
     bus.allow_sending(link, is_meant=True)
     if not is_allowed:
-        with pytest.raises(GatewayError, match="found can0, where machines may act on what is sent"):
+        with pytest.raises(GatewayError, match="found can0, where machines may act on the frames"):
             bus.allow_sending(link, is_meant=False)
 
 
 def test_a_bus_that_cannot_be_opened_leaves_no_file(tmp_path):
     done = gateway("can", "record", "can77", tmp_path / "bus.log")
-    assert "this machine has no interface can77" in str(done.exception)
+    assert "no such interface can77" in str(done.exception)
     assert list(tmp_path.iterdir()) == []
 
 
@@ -117,7 +118,7 @@ def test_the_site_in_the_manual_has_no_errors(tmp_path):
     assert "no errors: 1 link, 2 devices, 21 tags" in done.output
 
 
-def test_what_is_in_a_recording(tmp_path):
+def test_sniff_summarises_a_recording(tmp_path):
     database = tmp_path / "pump.dbc"
     database.write_text('BO_ 291 Pump: 8 X\n SG_ Flow : 0|8@1+ (0.5,0) [0|0] "l/min" X\n')
     log = tmp_path / "bus.log"

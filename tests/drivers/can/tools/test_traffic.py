@@ -1,4 +1,4 @@
-"""The table of `gateway can sniff`, and the report of `gateway probe can`, of known frames."""
+"""Tests for the `gateway can sniff` table and the `gateway probe can` report, using known frames."""
 
 from pathlib import Path
 
@@ -42,7 +42,7 @@ def drawn(traffic, now_ns, *, width=100, height=20):
     return table.lines(width=width, height=height)
 
 
-def test_rate_values_and_changed_bytes():
+def test_row_shows_rate_values_and_changed_bytes():
     traffic = Traffic(PUMP, by_pgn=False)
     frames = every(0x123, [20, 1], count=100)
     traffic.take([*frames, (0x123, b"\x15\x01", frames[-1][2] + 10 * MS)])
@@ -58,13 +58,13 @@ def test_rate_values_and_changed_bytes():
     }
 
 
-def test_a_message_that_stopped_says_since_when():
+def test_stopped_message_shows_its_age():
     traffic = Traffic(PUMP, by_pgn=False)
     traffic.take(every(0x123, [20, 1], count=3))
     assert "5.0 s ago" in drawn(traffic, START_NS + 5020 * MS)[2].plain
 
 
-def test_11_and_29_bits_are_two_messages():
+def test_standard_and_extended_identifiers_get_separate_rows():
     traffic = Traffic(PUMP, by_pgn=False)
     traffic.take([*every(0x123, [1, 0], count=1), *every(0x123 | EXTENDED, [2, 0], count=1)])
     assert [(row.identifier, row.name, row.data[0]) for row in traffic.sorted_rows()] == [
@@ -73,7 +73,7 @@ def test_11_and_29_bits_are_two_messages():
     ]
 
 
-def test_priority_does_not_make_another_message_on_j1939():
+def test_j1939_priority_does_not_create_a_separate_row():
     traffic = Traffic(common_parameters(), by_pgn=True)
     traffic.take(
         [*every(0x0CF00400 | EXTENDED, bytes(8), count=1), *every(0x18F00400 | EXTENDED, bytes(8), count=1)]
@@ -91,7 +91,7 @@ def test_priority_does_not_make_another_message_on_j1939():
         ("nothing", []),
     ],
 )
-def test_only_what_is_wanted(pattern, names):
+def test_only_matching_messages_are_shown(pattern, names):
     traffic = Traffic(common_parameters(), by_pgn=True, only=[pattern])
     for identifier in (0x0CF00400, 0x18FEEE21):
         traffic.take(every(identifier | EXTENDED, bytes(8), count=2))
@@ -99,14 +99,14 @@ def test_only_what_is_wanted(pattern, names):
 
 
 @reaches("drivers.can.tools.traffic.ROWS_MAX")
-def test_a_node_that_sends_nonsense_takes_no_memory():
+def test_random_identifiers_use_bounded_memory():
     traffic = Traffic(Database(), by_pgn=False)
     traffic.take((identifier | EXTENDED, b"", START_NS) for identifier in range(ROWS_MAX + 10))
     traffic.take(every(ERROR, b"", count=3))
     assert (len(traffic.rows), traffic.left_out, traffic.errors) == (ROWS_MAX, 10, 3)
     head = drawn(traffic, START_NS)[0].plain
     assert "3 error frames" in head
-    assert "10 frames of too many" in head
+    assert "10 frames not shown (too many" in head
 
 
 @pytest.mark.parametrize(("width", "height"), [(20, 3), (40, 10), (80, 24), (200, 60), (1, 1)])
@@ -121,7 +121,7 @@ def test_the_table_fits_any_window(width, height):
         assert lines[-1].plain.startswith(" … 5 more")
 
 
-def test_long_messages_of_j1939_are_put_together():
+def test_long_j1939_messages_are_reassembled():
     traffic = Traffic(common_parameters(), by_pgn=True)
     vin = b"WDB9634031L738123*"
     traffic.take([(0x1CECFF00 | EXTENDED, bytes((32, 18, 0, 3, 255, 0xEC, 0xFE, 0)), START_NS)])
@@ -133,18 +133,18 @@ def test_long_messages_of_j1939_are_put_together():
 
 
 @pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
-def test_a_tractor():
-    frames = [one.frame for one in Recording(LOGS / "tractor.log", zone_named("UTC"))]
+def test_tractor_recording_is_summarised():
+    frames = [recorded.frame for recorded in Recording(LOGS / "tractor.log", zone_named("UTC"))]
     listener = Listener()
     listener.take(frames)
     lines = [*listener.report(186.1)]
     assert lines[1] == "J1939: 5 control units"
-    assert lines[2].startswith("  0x00  has not said its NAME; sends ")
+    assert lines[2].startswith("  0x00  NAME unknown; sends ")
     by_name = {line.split("\t")[2]: line.split("\t") for line in plain_lines(listener.traffic)}
     assert "EngineCoolantTemperature 85 °C" in by_name["ET1"][-1]
 
 
-def test_who_is_on_the_bus():
+def test_probe_lists_the_nodes_on_the_bus():
     listener = Listener()
     name = 0x8000_0300_FFE0_0002
     listener.take([(0x18EEFF03 | EXTENDED, name.to_bytes(8, "little"), START_NS)])
@@ -161,12 +161,12 @@ def test_who_is_on_the_bus():
         "  0x03  0x80000300FFE00002: transmission, manufacturer 2047, number 2",
         "CANopen: 1 node",
         "    5  operational",
-        "1 message with 11 bits: `gateway can sniff` shows them",
+        "1 message with 11-bit identifiers: use `gateway can sniff` to see them",
     ]
     assert "bit rate" in next(Listener().report(1.0))
 
 
-def test_load_and_what_is_wrong_with_the_bus():
+def test_header_shows_bus_load_and_warnings():
     traffic = Traffic(PUMP, by_pgn=False)
     table = TrafficTable(traffic, title="can0")
     table.bitrate, table.warning, table.lost = 500_000, "the controller is error passive", 7
@@ -174,5 +174,6 @@ def test_load_and_what_is_wrong_with_the_bus():
     traffic.take(every(0x123, bytes(8), count=1000, cycle_ms=1))
     table.tick(START_NS + 1000 * MS)
     head = table.lines(width=200, height=10)[0].plain
-    assert head.startswith(" can0  1000 frames/s, 24 % load, 1 message,")  # 111 bits and 10 % stuffing each
+    # 111 bits per frame plus 10 % bit stuffing
+    assert head.startswith(" can0  1000 frames/s, 24 % load, 1 message,")
     assert head.endswith(", 7 frames lost, the controller is error passive")

@@ -1,4 +1,4 @@
-"""The shared recording of a real tractor: the configuration of its engine, which comes as broadcasts."""
+"""Test with the shared recording of a real tractor, whose engine configuration is sent as BAM broadcasts."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ devices:
 
 
 @pytest.mark.parametrize("node", ["source: 0x00", "name: engine@0x00"])
-def test_the_engine_speed_at_point_5_is_as_given_there(node: str) -> None:
-    """Nothing in the database says that it is J1939; the device's address does."""
+def test_engine_speed_at_point_5_matches_expected_values(node: str) -> None:
+    """The database is not marked as J1939. The protocol follows from the device's address."""
     bench = Bench(SITE.format(database=SHARED / "dbc" / "css" / "tp_j1939.dbc", node=node))
     assert bench.problems == []
-    engine, found = bench.devices["engine"], []
+    engine, readings = bench.devices["engine"], []
     lines = [line.split() for line in RECORDING.read_text().splitlines()]
     times = [float(time[1:-1]) for time, *_ in lines]
     for time, (_, _, frame, *_) in zip(times, lines, strict=True):
@@ -41,11 +41,11 @@ def test_the_engine_speed_at_point_5_is_as_given_there(node: str) -> None:
         identifier, _, data = frame.partition("#")
         bench.take((int(identifier, 16) | EXTENDED, bytes.fromhex(data), bench.clock.now_ns))
         if "point5" in engine.now:
-            found.append((time, *engine.now["point5"]))
+            readings.append((time, *engine.now["point5"]))
     expected = [json.loads(line) for line in EXPECTED.read_text().splitlines()]
-    assert len(found) == len(expected) == 13
-    assert [(time, value) for time, value, _ in found] == [
-        (one["t"], one["value"]["EngineSpeedAtPoint5"]) for one in expected
+    assert len(readings) == len(expected) == 13
+    assert [(time, value) for time, value, _ in readings] == [
+        (entry["t"], entry["value"]["EngineSpeedAtPoint5"]) for entry in expected
     ]
-    assert {quality for _, _, quality in found} == {"good"}
+    assert {quality for _, _, quality in readings} == {"good"}
     assert engine.now["speed"][1] == "good"

@@ -1,4 +1,4 @@
-"""Nothing of a patient is left in a de-identified object, and its pixels are the same."""
+"""A de-identified object contains no patient data, and its pixels are unchanged."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from drivers.dicom.child.sending import Sending
 from tests.drivers.dicom.peers import enlarge, images
 
 pytestmark = pytest.mark.filterwarnings("ignore")
-with warnings.catch_warnings(action="ignore"):  # of files that are a little wrong
-    FILES = {one.name: one for one in images()}
+with warnings.catch_warnings(action="ignore"):  # some sample files are slightly malformed
+    FILES = {entry.name: entry for entry in images()}
 PLANTED: dict[str, Any] = {
     "AE": "PLANTED", "AS": "077Y", "CS": "PLANTED", "DA": "19770707", "DS": "7777.7", "DT": "19770707070707",
     "IS": "77777", "LO": "Planted", "LT": "Planted", "PN": "Planted^Paula", "SH": "Planted", "ST": "Planted",
@@ -36,7 +36,7 @@ TRACES = (b"planted", b"paula", b"197707", b"070707", b"77777", b"7777.7", b"077
 
 @pytest.fixture(autouse=True)
 def seeded_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With any other, a new UID may have the digits of a trace by chance."""
+    """Fix the secret. With a random one, a new UID could contain the digits of a trace by chance."""
     seeded = random.Random(1)
     monkeypatch.setattr("secrets.token_hex", lambda size: seeded.randbytes(size).hex())
 
@@ -63,38 +63,41 @@ def table() -> dict[int, str]:
 
 
 def object_with(source: str, path: Path, *elements: DataElement, **values: Any) -> Path:
-    found = dcmread(FILES[source])
+    dataset = dcmread(FILES[source])
     for element in elements:
-        found.add(element)
+        dataset.add(element)
     for keyword, value in values.items():
-        setattr(found, keyword, value)
-    found.file_meta.MediaStorageSOPInstanceUID = found.SOPInstanceUID
-    found.save_as(path)
+        setattr(dataset, keyword, value)
+    dataset.file_meta.MediaStorageSOPInstanceUID = dataset.SOPInstanceUID
+    dataset.save_as(path)
     return path
 
 
-def test_nothing_is_left_of_what_the_table_names(tmp_path: Path) -> None:
-    refused = {"ContentSequence", "EncapsulatedDocument"}
-    tags = [tag for tag in table() if tag >> 16 >= 8 and DicomDictionary[tag][4] not in refused]
+def test_all_attributes_in_the_profile_table_are_cleaned(tmp_path: Path) -> None:
+    rejected = {"ContentSequence", "EncapsulatedDocument"}
+    tags = [tag for tag in table() if tag >> 16 >= 8 and DicomDictionary[tag][4] not in rejected]
     assert len(tags) > 600
     item = Dataset()
     for tag in tags:
         item.add(planted(tag))
     everywhere = DataElement(0x52009229, "SQ", Sequence([item]))  # shared functional groups
     source = object_with("CT_small.dcm", tmp_path / "in.dcm", everywhere, *map(planted, tags))
-    found = clean(source, tmp_path)
-    left = (tmp_path / "clean.dcm").read_bytes()[: -len(found.PixelData)].lower()
+    cleaned = clean(source, tmp_path)
+    left = (tmp_path / "clean.dcm").read_bytes()[: -len(cleaned.PixelData)].lower()
     assert [trace for trace in TRACES if trace in left] == []
     assert [trace for trace in TRACES if trace not in source.read_bytes().lower()] == []
-    gone = [tag for tag, action in table().items() if action == "X" and tag in found]
-    assert gone == []
-    assert found[0x52009229].value[0].StudyInstanceUID == found.StudyInstanceUID
-    assert (found.PatientIdentityRemoved, found.LongitudinalTemporalInformationModified) == ("YES", "REMOVED")
-    assert found.DeidentificationMethodCodeSequence[0].CodeValue == "113100"
+    not_removed = [tag for tag, action in table().items() if action == "X" and tag in cleaned]
+    assert not_removed == []
+    assert cleaned[0x52009229].value[0].StudyInstanceUID == cleaned.StudyInstanceUID
+    assert (cleaned.PatientIdentityRemoved, cleaned.LongitudinalTemporalInformationModified) == (
+        "YES",
+        "REMOVED",
+    )
+    assert cleaned.DeidentificationMethodCodeSequence[0].CodeValue == "113100"
 
 
-def test_what_the_table_does_not_name_hides_no_patient(tmp_path: Path) -> None:
-    """Private and unknown attributes, curves, overlays, what follows the pixels, names in wrong fields."""
+def test_attributes_outside_the_profile_table_leak_no_patient_data(tmp_path: Path) -> None:
+    """Covers private and unknown attributes, curves, overlays, data after the pixels, and misplaced names."""
     elements = [
         DataElement(0x00091010, "LO", "Planted"),
         DataElement(0x00081FFE, "LO", "Planted"),
@@ -110,33 +113,33 @@ def test_what_the_table_does_not_name_hides_no_patient(tmp_path: Path) -> None:
     values |= {"FilterType": "p77777", "RTImageDescription": "a planted text", "PatientComments": "Planted"}
     source = object_with("CT_small.dcm", tmp_path / "in.dcm", *elements, **values)
     source.write_bytes(b"Planted".ljust(128) + source.read_bytes()[128:])
-    found = clean(source, tmp_path)
+    cleaned = clean(source, tmp_path)
     left = (tmp_path / "clean.dcm").read_bytes().lower()
     assert [trace for trace in (b"planted", b"paula", b"77777") if trace in left] == []
-    assert found.ManufacturerModelName == dcmread(source).ManufacturerModelName
-    assert found.PixelData == dcmread(source).PixelData
+    assert cleaned.ManufacturerModelName == dcmread(source).ManufacturerModelName
+    assert cleaned.PixelData == dcmread(source).PixelData
 
 
 @pytest.mark.parametrize("name", [name for name in FILES if "report" not in name and name != "test-SR.dcm"])
-def test_pixels_and_texts_in_every_transfer_syntax(name: str, tmp_path: Path) -> None:
+def test_pixels_and_attributes_are_preserved_in_every_transfer_syntax(name: str, tmp_path: Path) -> None:
     before = dcmread(FILES[name])
-    if name == "SC_rgb_jpeg.dcm":  # says explicit, and is implicit
-        with pytest.raises(CannotDeidentifyError, match="not written as its transfer syntax says"):
+    if name == "SC_rgb_jpeg.dcm":  # declared as explicit VR but encoded as implicit
+        with pytest.raises(CannotDeidentifyError, match="not encoded as its transfer syntax specifies"):
             clean(FILES[name], tmp_path)
         return
     before.BurnedInAnnotation = "NO"
     before.save_as(tmp_path / "in.dcm")
-    found = clean(tmp_path / "in.dcm", tmp_path)
+    cleaned = clean(tmp_path / "in.dcm", tmp_path)
     pixels = ("PixelData", "FloatPixelData", "DoubleFloatPixelData")
-    assert [found.get(one) for one in pixels] == [before.get(one) for one in pixels]
-    assert (found.get("Rows"), found.get("Modality")) == (before.get("Rows"), before.get("Modality"))
+    assert [cleaned.get(keyword) for keyword in pixels] == [before.get(keyword) for keyword in pixels]
+    assert (cleaned.get("Rows"), cleaned.get("Modality")) == (before.get("Rows"), before.get("Modality"))
     syntax = before.file_meta.TransferSyntaxUID
     expected = ExplicitVRLittleEndian if syntax == DeflatedExplicitVRLittleEndian else syntax
-    assert found.file_meta.TransferSyntaxUID == expected
+    assert cleaned.file_meta.TransferSyntaxUID == expected
 
 
-def test_the_same_patient_and_study_stay_together(tmp_path: Path) -> None:
-    """Also after a restart; with another secret they are others, and other patients have other numbers."""
+def test_pseudonyms_are_consistent_across_objects(tmp_path: Path) -> None:
+    """Pseudonyms survive a restart. They differ between patients and between secrets."""
     first = object_with("CT_small.dcm", tmp_path / "1.dcm", PatientID="1", FrameOfReferenceUID="1.2.3")
     reference = Dataset()
     reference.ReferencedSOPClassUID = "1.2.840.10008.5.1.4.1.1.2"
@@ -162,44 +165,44 @@ def test_the_same_patient_and_study_stay_together(tmp_path: Path) -> None:
     ("name", "values", "reason"),
     [
         ("CT_small.dcm", {"BurnedInAnnotation": "YES"}, "BurnedInAnnotation is YES"),
-        ("CT_small.dcm", {"ImageType": ["DERIVED", "SECONDARY", "SCREEN SAVE"]}, "a picture of a screen"),
+        ("CT_small.dcm", {"ImageType": ["DERIVED", "SECONDARY", "SCREEN SAVE"]}, "a screen capture"),
         ("SC_rgb_jpeg_dcmtk.dcm", {}, "secondary capture"),
         ("examples_palette.dcm", {}, "ultrasound"),
-        ("test-SR.dcm", {}, "a report"),
-        ("CT_small.dcm", {"EncapsulatedDocument": b"%PDF"}, "a whole document"),
+        ("test-SR.dcm", {}, "a structured report"),
+        ("CT_small.dcm", {"EncapsulatedDocument": b"%PDF"}, "an encapsulated document"),
     ],
 )
-def test_what_cannot_be_cleaned_is_refused(
+def test_object_that_cannot_be_deidentified_is_rejected(
     name: str, values: dict[str, Any], reason: str, tmp_path: Path
 ) -> None:
     with pytest.raises(CannotDeidentifyError, match=reason):
         clean(object_with(name, tmp_path / "in.dcm", **values), tmp_path)
 
 
-def test_what_is_refused_and_what_waits_for_its_secret(tmp_path: Path) -> None:
-    """Neither goes to the archive, and no copy is left."""
+def test_uncleanable_object_is_rejected_and_invalid_secret_defers_sending(tmp_path: Path) -> None:
+    """In both cases nothing is sent to the archive and no copy is left behind."""
     settings = {"calling": "GATEWAY", "timeout_s": 1, "idle_s": 0.01, "commit": False, "deidentify": True}
     path = tmp_path / "1.out"
     path.write_bytes(FILES["examples_palette.dcm"].read_bytes())
-    refused = Sending(settings, print).send({"path": str(path)})["refused"]
-    assert refused.startswith("it cannot be de-identified: pixels of this kind usually show the patient")
+    reason = Sending(settings, print).send({"path": str(path)})["refused"]
+    assert reason.startswith("it cannot be de-identified: images of this type usually show the patient")
     (tmp_path / KEY_FILE).write_text("")
     waits = Sending(settings, print).send({"path": str(path)})["unprepared"]
     assert waits.startswith(f"{tmp_path / KEY_FILE}: found 0 characters")
-    assert {one.name for one in tmp_path.iterdir()} == {"1.out", KEY_FILE}
+    assert {entry.name for entry in tmp_path.iterdir()} == {"1.out", KEY_FILE}
 
 
-def test_overlays_within_the_pixels_are_refused(tmp_path: Path) -> None:
+def test_overlays_embedded_in_pixel_data_are_rejected(tmp_path: Path) -> None:
     source = object_with("CT_small.dcm", tmp_path / "in.dcm", DataElement(0x60000102, "US", 12))
-    with pytest.raises(CannotDeidentifyError, match="an overlay is stored within its pixels"):
+    with pytest.raises(CannotDeidentifyError, match="an overlay is embedded in its pixel data"):
         clean(source, tmp_path)
 
 
 @pytest.mark.parametrize("name", ["CT_small.dcm", "693_J2KI.dcm", "MR_small.dcm"])
-def test_cut_off_anywhere_it_is_refused(name: str, tmp_path: Path) -> None:
+def test_truncated_object_is_rejected(name: str, tmp_path: Path) -> None:
     data = FILES[name].read_bytes()
     pixels = dcmread(FILES[name]).PixelData
-    end = data.rindex(pixels[-100:]) + 90  # what follows the pixels is not needed
+    end = data.rindex(pixels[-100:]) + 90  # data after the pixels is not needed
     for size in range(0, end, max(1, end // 40)):
         (tmp_path / "in.dcm").write_bytes(data[: size | 1])  # attributes have even lengths
         with pytest.raises(CannotDeidentifyError):

@@ -1,4 +1,4 @@
-"""A large object and an archive that reads slowly, or no more."""
+"""Tests for sending a large object to an archive that reads slowly or stops reading."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ SIZE = 40_000_000
 @pytest.fixture(autouse=True)
 def library_settings(monkeypatch):
     monkeypatch.setattr(_config, "STORE_RECV_CHUNKED_DATASET", True)
-    monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", False)  # to be put back
+    monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", False)  # restored after the test
 
 
 @pytest.fixture
 def large(tmp_path, monkeypatch):
-    enlarge(next(one for one in images() if one.name == "CT_small.dcm"), tmp_path / "large.dcm", SIZE)
-    with contextlib.ExitStack() as received:  # the archive would leave the file of half an object open
+    enlarge(next(path for path in images() if path.name == "CT_small.dcm"), tmp_path / "large.dcm", SIZE)
+    with contextlib.ExitStack() as received:  # the archive would leave a partial object's file open
 
         def temporary(**options):
             return received.enter_context(tempfile.NamedTemporaryFile(dir=tmp_path, **options))
@@ -55,8 +55,8 @@ def sending_to_archive(after_each_pdu, *, timeout_s, pdu_bytes=131_072):
         archive.shutdown()
 
 
-@pytest.mark.parametrize("pdu_bytes", [131_072, 0])  # 0: of any length (PS3.8, D.1)
-def test_it_is_read_from_the_disk_as_fast_as_the_archive_takes_it(large, pdu_bytes):
+@pytest.mark.parametrize("pdu_bytes", [131_072, 0])  # 0 means unlimited (PS3.8, D.1)
+def test_object_is_streamed_from_disk_at_the_archive_speed(large, pdu_bytes):
     def slowly(pdu):
         time.sleep(len(pdu) / SIZE)
 
@@ -69,7 +69,7 @@ def test_it_is_read_from_the_disk_as_fast_as_the_archive_takes_it(large, pdu_byt
             tracemalloc.stop()
 
 
-def test_the_thread_of_the_association_takes_no_answer_that_a_sender_waits_for():
+def test_reactor_thread_does_not_consume_response_awaited_by_sender():
     with sending_to_archive(lambda _: None, timeout_s=patience(20)) as sending:
         association, _ = sending._associated((CTImageStorage, "1.2.840.10008.1.2"))
         association._reactor_checkpoint.clear()  # as a sender does
@@ -80,19 +80,19 @@ def test_the_thread_of_the_association_takes_no_answer_that_a_sender_waits_for()
 
 
 @pytest.mark.long
-def test_it_may_take_longer_than_the_timeout(large):
+def test_progressing_transfer_may_exceed_the_timeout(large):
     timeout_s = patience(1)
     with sending_to_archive(
         lambda pdu: time.sleep(2 * timeout_s * len(pdu) / SIZE), timeout_s=timeout_s
-    ) as one:
-        assert one.send(large) == {"status": 0}
+    ) as sending:
+        assert sending.send(large) == {"status": 0}
 
 
 @pytest.mark.long
-def test_an_archive_that_reads_no_more_is_given_up(large):
+def test_archive_that_stops_reading_times_out(large):
     over = threading.Event()
     with sending_to_archive(lambda pdu: len(pdu) > 100_000 and over.wait(), timeout_s=patience(1)) as sending:
         try:
-            assert "did not answer the storage request within" in sending.send(large)["timeout"]
+            assert "did not respond to the storage request within" in sending.send(large)["timeout"]
         finally:
             over.set()

@@ -1,4 +1,4 @@
-"""A transfer ends when the archive makes too little progress, and succeeds over a slow line."""
+"""A transfer times out if the archive makes too little progress, but succeeds over a slow network link."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.declared_limits import reaches
 
 
 def send(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """Send 1 MB to a real archive, without any time to fall behind."""
+    """Send 1 MB to a real archive, with no allowance for falling behind the minimum rate."""
     monkeypatch.setattr(waiting, "BEHIND_TIMEOUTS_MAX", 0)
     monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", True)  # restores what `Sending` sets
     image = Dataset()

@@ -1,4 +1,4 @@
-"""Who may call, and how."""
+"""Scenarios for association handling: access control, limits, TLS and invalid input."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ STATEMENT = ROOT / "drivers/dicom/conformance.md"
 
 
 def who_may_call(folder: Path) -> None:
-    """Wrong titles are refused in the words of the protocol; silent callers shut nobody else out."""
+    """Wrong AE titles are rejected with the standard reasons, and the per-caller limit does not affect
+    others.
+    """
     callers = {"ECHOSCU": [], "CT9": ["10.0.0.1"]}
     gateway = Gateway(folder / "gateway", site(callers=callers, per_caller=3, timeout="10m"))
     gateway.start()
@@ -38,15 +40,18 @@ def who_may_call(folder: Path) -> None:
     assert "Called AE Title Not Recognized" in echo("OTHER")
     assert "Calling AE Title Not Recognized" in echo("GATEWAY", "-aet", "STRANGER")
     assert "Calling AE Title Not Recognized" in echo("GATEWAY", "-aet", "CT9")
-    with socket.create_connection(("127.0.0.1", PORT)) as stranger, contextlib.suppress(ConnectionResetError):
-        stranger.sendall(b"GET / HTTP/1.1\r\nHost: gateway.example\r\n\r\n")
-        assert stranger.recv(100) == b""
+    with (
+        socket.create_connection(("127.0.0.1", PORT)) as http_client,
+        contextlib.suppress(ConnectionResetError),
+    ):
+        http_client.sendall(b"GET / HTTP/1.1\r\nHost: gateway.example\r\n\r\n")
+        assert http_client.recv(100) == b""
     limit_of_each_caller()
     assert gateway.stop()[0] == 0
 
 
 def limit_of_each_caller() -> None:
-    """Of a gateway that takes three associations from one address."""
+    """Check the per-caller limit of a gateway that allows three associations per address."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification
 
@@ -59,58 +64,58 @@ def limit_of_each_caller() -> None:
         return modality.associate("127.0.0.1", PORT, ae_title="GATEWAY", bind_address=(address, 0))
 
     def are_three() -> bool:
-        """Those who called before may still be counted."""
-        found = call()
-        callers.extend([found] if found.is_established else [])
+        """Open one more association and return whether there are three. Earlier ones may still count."""
+        attempt = call()
+        callers.extend([attempt] if attempt.is_established else [])
         return len(callers) == 3
 
     until(are_three, "three associations")
     for _ in range(3):
-        assert "Rejected Transient" in (said := echo())  # dcmtk: pynetdicom misses one refusal in ten
-        assert "Local Limit Exceeded" in said
+        assert "Rejected Transient" in (output := echo())  # pynetdicom would miss one rejection in ten
+        assert "Local Limit Exceeded" in output
     other = call("127.0.0.2")
     assert other.is_established, "one modality shuts out another one"
     callers.pop().release()
     until(are_three, "room again")
-    for one in (*callers, other):
-        one.release()
+    for caller in (*callers, other):
+        caller.release()
 
 
 def with_tls(folder: Path) -> None:
-    """Who may send is told by the name in his certificate; who is one too many is told so, too."""
+    """Senders are authorised by the name in their certificate, and excess callers get a rejection."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification
 
     authority = Authority(folder, "clinic")
     files = {name: authority.issue(name) for name in ("gateway", "archive", "stranger")}
     files["scanner"] = authority.issue("scanner", dns="ct1.clinic.example")
-    ours = {"transport": "tls", "ca": str(authority.file)}
-    ours |= dict(zip(("cert", "key_file"), map(str, files["gateway"]), strict=True))
-    config = site(**ours, callers={"ECHOSCU": [], "STORESCU": ["CT1.clinic.example", "10.0.0.1"]})
-    config["documents"]["destinations"]["pacs"] |= ours
+    gateway_tls = {"transport": "tls", "ca": str(authority.file)}
+    gateway_tls |= dict(zip(("cert", "key_file"), map(str, files["gateway"]), strict=True))
+    config = site(**gateway_tls, callers={"ECHOSCU": [], "STORESCU": ["CT1.clinic.example", "10.0.0.1"]})
+    config["documents"]["destinations"]["pacs"] |= gateway_tls
     archive, gateway = Archive(folder / "archive"), Gateway(folder / "gateway", config)
 
-    def theirs(name: str) -> tuple[str, ...]:
+    def tls_options(name: str) -> tuple[str, ...]:
         certificate, key = map(str, files[name])
         return "+tls", key, certificate, "+cf", str(authority.file)
 
-    archive.start(*theirs("archive"))
+    archive.start(*tls_options("archive"))
     gateway.start()
-    until(lambda: echo("GATEWAY", *theirs("scanner")) == "", "an answer to C-ECHO over TLS")
+    until(lambda: echo("GATEWAY", *tls_options("scanner")) == "", "an answer to C-ECHO over TLS")
     assert echo() != ""
-    assert "Called AE Title Not Recognized" in echo("OTHER", *theirs("scanner"))
-    file = next(one for one in images() if one.name == "CT_small.dcm")
+    assert "Called AE Title Not Recognized" in echo("OTHER", *tls_options("scanner"))
+    file = next(path for path in images() if path.name == "CT_small.dcm")
 
     def store(name: str) -> str:
-        command = ["storescu", "-v", *theirs(name), "-aec", "GATEWAY", "127.0.0.1", str(PORT), str(file)]
+        command = ["storescu", "-v", *tls_options(name), "-aec", "GATEWAY", "127.0.0.1", str(PORT), str(file)]
         return run(folder, *command)
 
-    silent = [socket.create_connection(("127.0.0.1", PORT)) for _ in range(3)]
+    idle = [socket.create_connection(("127.0.0.1", PORT)) for _ in range(3)]
     assert "0x124" in store("stranger")  # not authorised
     assert "(Success)" in store("scanner")
     until(lambda: archive.objects().keys() == {instance_of(file)}, "the object at the archive")
-    for one in silent:
-        one.close()
+    for connection in idle:
+        connection.close()
     context = ssl.create_default_context(cafile=str(authority.file))
     context.load_cert_chain(*files["scanner"])
     modality = AE(ae_title="ECHOSCU")
@@ -119,21 +124,21 @@ def with_tls(folder: Path) -> None:
 
     def is_refused() -> bool:
         tls = (context, "127.0.0.1")
-        found = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY", tls_args=tls)
-        callers.extend([found] if found.is_established else [])
-        return found.is_rejected
+        attempt = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY", tls_args=tls)
+        callers.extend([attempt] if attempt.is_established else [])
+        return attempt.is_rejected
 
     until(is_refused, "a refusal of one too many")
     assert len(callers) <= 5
-    for one in callers:
-        one.release()
-    until(lambda: echo("GATEWAY", *theirs("scanner")) == "", "room again")
+    for connection in callers:
+        connection.release()
+    until(lambda: echo("GATEWAY", *tls_options("scanner")) == "", "room again")
     assert gateway.stop()[0] == 0
     archive.stop()
 
 
 def open_associations(folder: Path) -> None:
-    """They cost no thread while nothing comes, go on where something does, and are ended after their time."""
+    """Idle associations use no thread, resume when a request arrives, and are aborted after the timeout."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification
 
@@ -150,24 +155,24 @@ def open_associations(folder: Path) -> None:
     modality = AE()
     modality.add_requested_context(Verification)
     callers = [modality.associate("127.0.0.1", PORT, ae_title="GATEWAY") for _ in range(20)]
-    assert all(one.is_established for one in callers)
+    assert all(caller.is_established for caller in callers)
     until(is_at_rest, "no thread for them")
-    assert [one.send_c_echo().get("Status") for one in callers] == [0] * 20
+    assert [caller.send_c_echo().get("Status") for caller in callers] == [0] * 20
     until(is_at_rest, "no thread for them again")
-    for one in callers:
-        one.release()
+    for caller in callers:
+        caller.release()
     assert gateway.stop()[0] == 0
     gateway.configure(site(timeout="1s"))
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
-    silent = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY")
-    until(lambda: silent.is_aborted, "an end of one who says nothing", within_s=30)
+    idle = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY")
+    until(lambda: idle.is_aborted, "an end of one who says nothing", within_s=30)
     assert echo() == ""
     assert gateway.stop()[0] == 0
 
 
 def kept_association(folder: Path) -> None:
-    """That to an archive sleeps between objects, and leaves nothing, however it ends."""
+    """The association to an archive sleeps between objects and leaks no sockets when it ends."""
     from drivers.dicom.child.sending import Sending
 
     def entries(kind: str) -> list[Path]:
@@ -186,16 +191,18 @@ def kept_association(folder: Path) -> None:
     assert "no association" in sending.send(message)["error"]
     archive.start()
     until(lambda: sending.send(message) == {"status": 0}, "an object at the archive")
-    before, began = wake_ups(), time.monotonic()
+    before, started = wake_ups(), time.monotonic()
     time.sleep(1)
-    assert (wake_ups() - before) / (time.monotonic() - began) < 100, "the library's wake 1,800 times a second"
+    assert (wake_ups() - before) / (time.monotonic() - started) < 100, (
+        "the library's wake 1,800 times a second"
+    )
     assert sending.send(message) == {"status": 0}
     archive.stop()
     until(lambda: len(entries("fd")) == files, "the end of its sockets")
 
 
 def as_the_conformance_statement_says(folder: Path) -> None:
-    """Every class that it names for a server is accepted, and no other service."""
+    """Every SOP class listed for the SCP role is accepted, and no other service is."""
     from pynetdicom import AE
     from pynetdicom.presentation import build_context
 
@@ -211,47 +218,47 @@ def as_the_conformance_statement_says(folder: Path) -> None:
     until(lambda: echo() == "", "an answer to C-ECHO")
 
     def accepted(*classes: str, syntax: str | None = None) -> set[str]:
-        contexts = [build_context(one, syntax) for one in classes]
+        contexts = [build_context(uid, syntax) for uid in classes]
         association = AE(ae_title="CT1").associate("127.0.0.1", PORT, contexts=contexts, ae_title="GATEWAY")
-        found = {str(one.abstract_syntax) for one in association.accepted_contexts}
+        classes_accepted = {str(context.abstract_syntax) for context in association.accepted_contexts}
         association.release()
-        return found
+        return classes_accepted
 
     printing, private = "1.2.840.10008.5.1.1.9", "1.2.3.4.5"
     assert accepted(*services, printing, private) == {
         uid for uid, is_served in services.items() if is_served
     } | {private}
     assert accepted(*stored[:100]) | accepted(*stored[100:]) == set(stored)
-    assert [one for one in syntaxes if not accepted(stored[0], syntax=one)] == []
+    assert [uid for uid in syntaxes if not accepted(stored[0], syntax=uid)] == []
     assert gateway.stop()[0] == 0
 
 
 def too_many_callers(folder: Path) -> None:
-    """They are refused for the moment, and who says nothing is dropped after his time."""
+    """Excess callers get a transient rejection, and idle connections are closed after the timeout."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification
 
     gateway = Gateway(folder / "gateway", site(per_caller=70, associations=2))
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
-    silent = [socket.create_connection(("127.0.0.1", PORT)) for _ in range(60)]
-    for one in silent:
-        one.settimeout(patience(20))
-        assert one.recv(10) == b""
-        one.close()
+    idle = [socket.create_connection(("127.0.0.1", PORT)) for _ in range(60)]
+    for connection in idle:
+        connection.settimeout(patience(20))
+        assert connection.recv(10) == b""
+        connection.close()
     modality = AE()
     modality.add_requested_context(Verification)
     callers = [modality.associate("127.0.0.1", PORT, ae_title="GATEWAY") for _ in range(2)]
-    assert all(one.is_established for one in callers)
+    assert all(caller.is_established for caller in callers)
     assert "Rejected Transient" in echo()
-    for one in callers:
-        one.release()
+    for connection in callers:
+        connection.release()
     until(lambda: echo() == "", "an answer once there is room")
     assert gateway.stop()[0] == 0
 
 
 def nonsense(folder: Path) -> None:
-    """Whatever comes on an association ends this one alone, and its place is free again."""
+    """Invalid input ends only its own association and frees the slot."""
     from pynetdicom import AE
     from pynetdicom.sop_class import Verification
 
@@ -260,25 +267,25 @@ def nonsense(folder: Path) -> None:
     until(lambda: echo() == "", "an answer to C-ECHO")
     head = struct.Struct(">BBI")
     for data in (
-        head.pack(9, 0, 4) + bytes(4),  # no such PDU
-        head.pack(1, 0, 68) + bytes(68),  # an association is requested on an association
+        head.pack(9, 0, 4) + bytes(4),  # unknown PDU type
+        head.pack(1, 0, 68) + bytes(68),  # association request on an established association
         head.pack(2, 0, 68) + bytes(68),
         head.pack(3, 0, 4) + bytes(4),
-        head.pack(6, 0, 4) + bytes(4),  # the answer to a release that nobody asked for
-        head.pack(4, 0, 10) + b"\0\0\0\6\1\xff" + bytes(4),  # data of no message
-        head.pack(4, 0, 4_000_000_000),  # more than anybody may send
-        head.pack(4, 0, 100) + bytes(10),  # the rest does not come
+        head.pack(6, 0, 4) + bytes(4),  # unsolicited release response
+        head.pack(4, 0, 10) + b"\0\0\0\6\1\xff" + bytes(4),  # data that belongs to no message
+        head.pack(4, 0, 4_000_000_000),  # oversized PDU
+        head.pack(4, 0, 100) + bytes(10),  # incomplete PDU
     ):
         modality = AE()
         modality.add_requested_context(Verification)
 
         def associate(modality: AE = modality) -> Any:
-            found = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY")
-            return found if found.is_established else None
+            attempt = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY")
+            return attempt if attempt.is_established else None
 
         association = until(associate, "room again")
         association.dul.socket.socket.sendall(data)
-        until(lambda one=association: not one.is_established, "its end")
+        until(lambda caller=association: not caller.is_established, "its end")
         association.kill()
     until(lambda: echo() == "", "an answer to C-ECHO")
     assert gateway.stop()[0] == 0

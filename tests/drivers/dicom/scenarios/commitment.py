@@ -1,4 +1,4 @@
-"""Storage commitment, as caller and as server."""
+"""Storage commitment scenarios, with the gateway as SCU and as SCP."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from tests.system.waiting import until
 
 
 def request_for(files: Iterable[Path], transaction: str) -> Dataset:
-    """What a modality asks for before it deletes these."""
+    """Build the commitment request that a modality sends before it deletes `files`."""
     request = Dataset()
     request.TransactionUID, items = transaction, []
-    for one in files:
-        item, meta = Dataset(), read_file_meta_info(one)
+    for path in files:
+        item, meta = Dataset(), read_file_meta_info(path)
         item.ReferencedSOPClassUID = meta.MediaStorageSOPClassUID
         item.ReferencedSOPInstanceUID = meta.MediaStorageSOPInstanceUID
         items.append(item)
@@ -40,68 +40,68 @@ def request_for(files: Iterable[Path], transaction: str) -> Dataset:
 
 
 def reported(event: Any) -> tuple[int, list[str], list[str]]:
-    """(kind, kept, failed) of a report."""
-    found = event.event_information
-    lists = (found.get("ReferencedSOPSequence") or [], found.get("FailedSOPSequence") or [])
-    kept, failed = ([str(one.ReferencedSOPInstanceUID) for one in items] for items in lists)
-    return event.event_type, kept, failed
+    """Return (event type, committed UIDs, failed UIDs) from a commitment report."""
+    information = event.event_information
+    lists = (information.get("ReferencedSOPSequence") or [], information.get("FailedSOPSequence") or [])
+    committed, failed = ([str(item.ReferencedSOPInstanceUID) for item in items] for items in lists)
+    return event.event_type, committed, failed
 
 
 def without_an_archive_nothing_is_committed(file: Path) -> None:
-    """The gateway has the object, and no archive that commits: the modality must not delete it."""
+    """Without an archive that commits, commitment fails, so the modality must not delete the object."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import StorageCommitmentPushModel as Commitment
 
-    told: list[tuple[int, list[str], list[str]]] = []
+    reports: list[tuple[int, list[str], list[str]]] = []
 
-    def hear(event: evt.Event) -> tuple[int, None]:
-        told.append(reported(event))
+    def on_report(event: evt.Event) -> tuple[int, None]:
+        reports.append(reported(event))
         return 0, None
 
     modality = AE(ae_title="CT1")
     modality.add_requested_context(Commitment)
-    handlers = [(evt.EVT_N_EVENT_REPORT, hear)]
+    handlers = [(evt.EVT_N_EVENT_REPORT, on_report)]
     association = modality.associate("127.0.0.1", PORT, ae_title="GATEWAY", evt_handlers=handlers)
     request = request_for([file], "1.2.9")
     assert association.send_n_action(request, 1, Commitment, "1.2.840.10008.1.20.1.1")[0].Status == 0
-    until(lambda: told, "a report")
-    assert told == [(2, [], [instance_of(file)])]
+    until(lambda: reports, "a report")
+    assert reports == [(2, [], [instance_of(file)])]
     association.release()
 
 
 def commitment_to_a_modality(folder: Path) -> None:
-    """It is told once the archive has committed, at the place where it listens; never what nobody has."""
+    """The modality gets a report at its listening address once the archive commits. Unknown objects fail."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import StorageCommitmentPushModel as Commitment
 
     file, other = (
-        next(one for one in images() if one.name == name) for name in ("CT_small.dcm", "MR_small.dcm")
+        next(path for path in images() if path.name == name) for name in ("CT_small.dcm", "MR_small.dcm")
     )
-    told: list[tuple[int, list[str], list[str]]] = []
+    reports: list[tuple[int, list[str], list[str]]] = []
 
     def commit(event: evt.Event) -> tuple[int, None]:
-        request, found = event.action_information, Dataset()
-        found.TransactionUID, found.ReferencedSOPSequence = (
+        request, result = event.action_information, Dataset()
+        result.TransactionUID, result.ReferencedSOPSequence = (
             request.TransactionUID,
             request.ReferencedSOPSequence,
         )
-        arguments = (found, 1, Commitment, "1.2.840.10008.1.20.1.1")
+        arguments = (result, 1, Commitment, "1.2.840.10008.1.20.1.1")
         threading.Timer(0.2, event.assoc.send_n_event_report, arguments).start()
         return 0, None
 
-    def hear(event: evt.Event) -> tuple[int, None]:
-        told.append(reported(event))
+    def on_report(event: evt.Event) -> tuple[int, None]:
+        reports.append(reported(event))
         return 0, None
 
     archive, modality = AE(ae_title="ARCHIVE"), AE(ae_title="CT1")
     archive.add_supported_context(read_file_meta_info(file).MediaStorageSOPClassUID)
     archive.add_supported_context(Commitment)
     modality.add_supported_context(Commitment, scu_role=True, scp_role=True)
-    keeps = [(evt.EVT_C_STORE, lambda _event: 0), (evt.EVT_N_ACTION, commit)]
+    archive_handlers = [(evt.EVT_C_STORE, lambda _event: 0), (evt.EVT_N_ACTION, commit)]
     servers = [
-        archive.start_server(("127.0.0.1", ARCHIVE), block=False, evt_handlers=keeps),
+        archive.start_server(("127.0.0.1", ARCHIVE), block=False, evt_handlers=archive_handlers),
         modality.start_server(
-            ("127.0.0.1", 11114), block=False, evt_handlers=[(evt.EVT_N_EVENT_REPORT, hear)]
+            ("127.0.0.1", 11114), block=False, evt_handlers=[(evt.EVT_N_EVENT_REPORT, on_report)]
         ),
     ]
     config = site(report_to={"CT1": "127.0.0.1:11114"}, commit_within="4s")
@@ -111,64 +111,66 @@ def commitment_to_a_modality(folder: Path) -> None:
     until(lambda: echo() == "", "an answer to C-ECHO")
     assert send(file).returncode == 0
 
-    def ask(*files: Path, stays: bool = False) -> None:
+    def request_commitment(*files: Path, stays: bool = False) -> None:
         request = request_for(files, f"1.2.{len(files)}")
         modality.requested_contexts = []
         modality.add_requested_context(Commitment)
         association = modality.associate(
-            "127.0.0.1", PORT, ae_title="GATEWAY", evt_handlers=[(evt.EVT_N_EVENT_REPORT, hear)]
+            "127.0.0.1", PORT, ae_title="GATEWAY", evt_handlers=[(evt.EVT_N_EVENT_REPORT, on_report)]
         )
         status, _ = association.send_n_action(request, 1, Commitment, "1.2.840.10008.1.20.1.1")
         assert status.Status == 0
         if stays:
-            servers[1].shutdown()  # so it has to come here
-            until(lambda: len(told) == 3, "a report on the same association", within_s=30)
+            servers[1].shutdown()  # forces the report onto this association
+            until(lambda: len(reports) == 3, "a report on the same association", within_s=30)
         association.release()
 
-    ask(file)
-    until(lambda: told == [(1, [instance_of(file)], [])], "a commitment", within_s=30)
-    ask(file, other)
+    request_commitment(file)
+    until(lambda: reports == [(1, [instance_of(file)], [])], "a commitment", within_s=30)
+    request_commitment(file, other)
     until(
-        lambda: told[1:] == [(2, [instance_of(file)], [instance_of(other)])], "what nobody has", within_s=30
+        lambda: reports[1:] == [(2, [instance_of(file)], [instance_of(other)])],
+        "what nobody has",
+        within_s=30,
     )
-    ask(file, other, stays=True)
-    assert told[2] == told[1]
+    request_commitment(file, other, stays=True)
+    assert reports[2] == reports[1]
     assert gateway.stop()[0] == 0
     servers[0].shutdown()
 
 
 def commitment_on_the_same_association(folder: Path) -> None:
-    """An object waits until the archive has room for it and has committed, also where it first refuses."""
+    """An object stays queued until the archive has stored and committed it, even after initial failures."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import StorageCommitmentPushModel
 
-    file, asked = next(one for one in images() if one.name == "CT_small.dcm"), []
+    file, requests = next(path for path in images() if path.name == "CT_small.dcm"), []
 
     def commit(event: evt.Event) -> tuple[int, None]:
-        asked.append(event.action_information)
-        threading.Timer(0.2, report, (event.assoc, event.action_information, len(asked) == 1)).start()
+        requests.append(event.action_information)
+        threading.Timer(0.2, report, (event.assoc, event.action_information, len(requests) == 1)).start()
         return 0, None
 
     def report(association, request, is_failed) -> None:
         if not is_failed:
             seen.wait(patience(60))
-        told = Dataset()
-        told.TransactionUID = request.TransactionUID
+        result = Dataset()
+        result.TransactionUID = request.TransactionUID
         items = request.ReferencedSOPSequence
         if is_failed:
             items[0].FailureReason = 0x0213
-            told.FailedSOPSequence = items
+            result.FailedSOPSequence = items
         else:
-            told.ReferencedSOPSequence = items
+            result.ReferencedSOPSequence = items
         association.send_n_event_report(
-            told, 2 if is_failed else 1, StorageCommitmentPushModel, "1.2.840.10008.1.20.1.1"
+            result, 2 if is_failed else 1, StorageCommitmentPushModel, "1.2.840.10008.1.20.1.1"
         )
 
     seen = threading.Event()
     stored = []
 
     def store(_event: evt.Event) -> int:
-        stored.append(0xB000 if stored else 0xA700)  # no room; later there is, with a warning
+        stored.append(0xB000 if stored else 0xA700)  # out of resources, then stored with a warning
         return stored[-1]
 
     archive = AE(ae_title="ARCHIVE")
@@ -182,36 +184,40 @@ def commitment_on_the_same_association(folder: Path) -> None:
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
     assert send(file).returncode == 0
-    until(lambda: asked, "the first request")
+    until(lambda: requests, "the first request")
     until(lambda: "out of resources" in documents(gateway)["destinations"][0]["reason"], "the reason")
     assert documents(gateway)["destinations"][0]["waiting"] == 1
     seen.set()
     until(lambda: documents(gateway)["destinations"][0]["delivered_total"] == 1, "a commitment", within_s=30)
-    assert [one.ReferencedSOPSequence[0].ReferencedSOPInstanceUID for one in asked] == [instance_of(file)] * 2
+    assert [request.ReferencedSOPSequence[0].ReferencedSOPInstanceUID for request in requests] == [
+        instance_of(file)
+    ] * 2
     assert stored == [0xA700, 0xB000, 0xB000]
     assert gateway.stop()[0] == 0
     server.shutdown()
 
 
 def an_archive_that_takes_its_time(folder: Path) -> None:
-    """It commits long after it has stored, in an order of its own; the next objects do not wait for that."""
+    """The archive commits late and out of order, and later objects do not wait for it."""
     from pynetdicom import AE, build_role, evt
     from pynetdicom.sop_class import StorageCommitmentPushModel as Commitment
 
-    files = [next(one for one in images() if one.name == name) for name in ("CT_small.dcm", "MR_small.dcm")]
+    files = [
+        next(path for path in images() if path.name == name) for name in ("CT_small.dcm", "MR_small.dcm")
+    ]
     stored: list[str] = []
-    asked: list[Dataset] = []
+    requests: list[Dataset] = []
 
     def store(event: evt.Event) -> int:
         stored.append(event.request.AffectedSOPInstanceUID)
         return 0
 
-    def note(event: evt.Event) -> tuple[int, None]:
-        asked.append(event.action_information)
+    def on_request(event: evt.Event) -> tuple[int, None]:
+        requests.append(event.action_information)
         return 0, None
 
     def commit(request: Dataset) -> None:
-        """On an association of its own, to the port where the gateway receives."""
+        """Send the commitment report on a new association to the gateway's listening port."""
         archive.requested_contexts = []
         archive.add_requested_context(Commitment)
         association = archive.associate(
@@ -226,7 +232,9 @@ def an_archive_that_takes_its_time(folder: Path) -> None:
         archive.add_supported_context(read_file_meta_info(file).MediaStorageSOPClassUID)
     archive.add_supported_context(Commitment)
     server = archive.start_server(
-        ("127.0.0.1", ARCHIVE), block=False, evt_handlers=[(evt.EVT_C_STORE, store), (evt.EVT_N_ACTION, note)]
+        ("127.0.0.1", ARCHIVE),
+        block=False,
+        evt_handlers=[(evt.EVT_C_STORE, store), (evt.EVT_N_ACTION, on_request)],
     )
     config, answers_within_s = site(), patience(1)
     config["documents"]["destinations"]["pacs"] |= {"commit": True, "timeout": f"{answers_within_s:.0f}s"}
@@ -236,22 +244,22 @@ def an_archive_that_takes_its_time(folder: Path) -> None:
     instances = [instance_of(file) for file in files]
     for file in files:
         assert send(file).returncode == 0
-    until(lambda: len(asked) == 2, "both objects at the archive")
-    until(lambda: "2 are sent, not confirmed yet" in queue_of(gateway)["reason"], "what they wait for")
-    time.sleep(answers_within_s + 0.5)  # longer than the archive may take to answer
+    until(lambda: len(requests) == 2, "both objects at the archive")
+    until(lambda: "2 sent, awaiting confirmation" in queue_of(gateway)["reason"], "what they wait for")
+    time.sleep(answers_within_s + 0.5)  # longer than the archive's response timeout
     assert (queue_of(gateway)["state"], queue_of(gateway)["waiting"], stored) == ("ok", 2, instances)
-    commit(asked[1])
+    commit(requests[1])
     until(lambda: queue_of(gateway)["delivered_total"] == 1, "the second object committed")
-    gateway.kill()  # what is not committed comes again
+    gateway.kill()  # uncommitted objects are sent again
     gateway.start()
-    until(lambda: len(asked) == 3, "the first object again")
+    until(lambda: len(requests) == 3, "the first object again")
     assert stored == [*instances, instances[0]]
-    commit(asked[2])
+    commit(requests[2])
     until(lambda: queue_of(gateway)["waiting"] == 0, "the first object committed")
     assert gateway.stop()[0] == 0
     server.shutdown()
 
 
 def queue_of(gateway: Gateway) -> dict[str, Any]:
-    """The archive's."""
+    """Return the status of the archive's queue."""
     return documents(gateway)["destinations"][0]

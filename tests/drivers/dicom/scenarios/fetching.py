@@ -1,4 +1,4 @@
-"""The gateway has an archive send studies."""
+"""Scenarios in which the gateway retrieves studies from an archive."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ FETCH = [sys.executable, "-m", "gateway.cli.main", "dicom", "fetch", f"127.0.0.1
 
 
 def fetched_by_hand(folder: Path) -> None:
-    """From Orthanc, into a folder and to a running gateway."""
-    files = {one.name: one for one in images()}
+    """Fetch studies from Orthanc into a folder and to a running gateway."""
+    files = {path.name: path for path in images()}
     ct, compressed = files["CT_small.dcm"], files["693_J2KI.dcm"]
     archive = start_orthanc(folder)
     until(lambda: echo("ARCHIVE", port=ARCHIVE) == "", "an archive")
@@ -46,27 +46,27 @@ def fetched_by_hand(folder: Path) -> None:
     study = f"StudyInstanceUID={dcmread(compressed).StudyInstanceUID}"
     assert "1 sent" in run(ROOT, *FETCH, study, "--into", str(into))
     for file in (ct, compressed):
-        got, sent = (dcmread(one) for one in (into / f"{instance_of(file)}.dcm", file))
-        assert got.file_meta.TransferSyntaxUID == sent.file_meta.TransferSyntaxUID
-        assert got.PixelData == sent.PixelData
+        received, sent = (dcmread(path) for path in (into / f"{instance_of(file)}.dcm", file))
+        assert received.file_meta.TransferSyntaxUID == sent.file_meta.TransferSyntaxUID
+        assert received.PixelData == sent.PixelData
     assert len(list(into.iterdir())) == 2
     assert "0 found" in run(ROOT, *FETCH, "PatientID=nobody", "--into", str(into))
-    assert "expected one of them" in run(ROOT, *FETCH, "PatientID=1CT1")
+    assert "expected exactly one" in run(ROOT, *FETCH, "PatientID=1CT1")
 
     gateway = Gateway(folder / "gateway", site())
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
     assert "1 sent" in run(ROOT, *FETCH, "PatientID=1CT1", "--to", "GATEWAY")
     assert documents(gateway)["sources"][0]["accepted_total"] == 1
-    assert "see whether it knows STRANGER" in run(ROOT, *FETCH, "PatientID=1CT1", "--to", "STRANGER")
+    assert "check that it knows STRANGER" in run(ROOT, *FETCH, "PatientID=1CT1", "--to", "STRANGER")
     assert gateway.stop()[0] == 0
     archive.terminate()
     archive.wait()
 
 
 def earlier_studies_for_an_order(folder: Path) -> None:
-    """They come to the gateway itself, or to whom the archive sends them; those of others stay there."""
-    files = [one for one in images() if one.name in {"CT_small.dcm", "MR_small.dcm", "693_J2KI.dcm"}]
+    """Prior studies are fetched with C-GET or C-MOVE. Studies that do not match stay in the archive."""
+    files = [path for path in images() if path.name in {"CT_small.dcm", "MR_small.dcm", "693_J2KI.dcm"}]
     archive = start_orthanc(folder)
     until(lambda: echo("ARCHIVE", port=ARCHIVE) == "", "an archive")
     send_unchanged(files, title="ARCHIVE", port=ARCHIVE)
@@ -74,21 +74,21 @@ def earlier_studies_for_an_order(folder: Path) -> None:
     requests.mkdir()
     site = Site(folder)
     sections = site.config["documents"]
-    place = {"driver": "dicom", "host": f"127.0.0.1:{ARCHIVE}", "title": "ARCHIVE"}
+    destination = {"driver": "dicom", "host": f"127.0.0.1:{ARCHIVE}", "title": "ARCHIVE"}
     sections["sources"]["requests"] = {"driver": "folder", "path": str(requests), "type": "json"}
     sections["destinations"] = {
-        "got": {**place, "fetch": {}},
-        "moved": {**place, "fetch": {"move_to": "GATEWAY", "modalities": ["MR"]}},
+        "got": {**destination, "fetch": {}},
+        "moved": {**destination, "fetch": {"move_to": "GATEWAY", "modalities": ["MR"]}},
     }
     sections["routes"] = [{"to": "got", "from": "ris"}, {"to": "moved", "from": "requests"}]
     site.gateway.configure(site.config)
     site.start()
 
     def senders() -> set[str]:
-        """Who brought images."""
+        """Return the archive senders listed in the audit log."""
         lines = log_lines(site.gateway.state, [], begin=None, end=None, limit=1000, as_json=True)
-        found = [json.loads(line) for line in lines]
-        return {one["sender"] for one in found if "ARCHIVE" in one.get("sender", "")}
+        records = [json.loads(line) for line in lines]
+        return {record["sender"] for record in records if "ARCHIVE" in record.get("sender", "")}
 
     ct = order(1).replace("PID|||1^^^CLINIC", "PID|||1CT1^^^CLINIC").replace("19700101", "")
     assert site.send(ct)["refused"] == 0
@@ -102,7 +102,9 @@ def earlier_studies_for_an_order(folder: Path) -> None:
     assert senders() == {"ARCHIVE at 127.0.0.1, on request", "ARCHIVE at 127.0.0.1"}
     assert (
         sum(
-            one["accepted_total"] for one in documents(site.gateway)["sources"] if one["name"] == "modalities"
+            source["accepted_total"]
+            for source in documents(site.gateway)["sources"]
+            if source["name"] == "modalities"
         )
         == 2
     )
@@ -112,15 +114,17 @@ def earlier_studies_for_an_order(folder: Path) -> None:
 
 
 def queue(site: Site, name: str) -> dict[str, Any]:
-    return next(one for one in documents(site.gateway)["destinations"] if one["name"] == name)
+    return next(
+        destination for destination in documents(site.gateway)["destinations"] if destination["name"] == name
+    )
 
 
 def cancelled(folder: Path) -> None:
-    """Ctrl-C ends the archive's work too."""
+    """Ctrl-C also cancels the operation at the archive."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import CTImageStorage, StudyRootQueryRetrieveInformationModelGet
 
-    image = dcmread(next(one for one in images() if one.name == "CT_small.dcm"))
+    image = dcmread(next(path for path in images() if path.name == "CT_small.dcm"))
     cancels = []
 
     def give(event: evt.Event) -> Iterator[Any]:
@@ -143,12 +147,12 @@ def cancelled(folder: Path) -> None:
     into = folder / "fetched"
     into.mkdir()
     command = [*FETCH, f"StudyInstanceUID={image.StudyInstanceUID}", "--into", str(into)]
-    asking = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
+    process = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
     until(lambda: list(into.glob("*.dcm")), "the first image")
-    asking.send_signal(signal.SIGINT)
-    said, _ = asking.communicate(timeout=patience(30))
-    assert asking.returncode == 1
-    assert " left out" in said
+    process.send_signal(signal.SIGINT)
+    output, _ = process.communicate(timeout=patience(30))
+    assert process.returncode == 1
+    assert " skipped" in output
     assert len(cancels) == 1
     assert len(list(into.iterdir())) < 1000
     server.shutdown()

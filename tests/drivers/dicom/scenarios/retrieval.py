@@ -1,4 +1,4 @@
-"""What came in is searched and fetched."""
+"""Scenarios for querying and retrieving received objects."""
 
 from __future__ import annotations
 
@@ -32,17 +32,20 @@ from tests.system.waiting import until
 
 
 def search_and_fetch(folder: Path) -> None:
-    """What came in is found by the keys of each level, and goes back as it came; strangers see nothing."""
+    """Received objects are found at each query level and returned unchanged.
+
+    Unauthorised callers are rejected.
+    """
     archive = Archive(folder / "archive")
     archive.start()
     query = {"FINDSCU": [], "MOVESCU": ["127.0.0.0/8"], "GETSCU": [], "ELSEWHERE": ["10.0.0.1"]}
-    places = {"ARCHIVE": f"127.0.0.1:{ARCHIVE}", "READING": f"127.0.0.1:{ARCHIVE + 1}"}
-    config = site(query=query, move_to=places)
+    addresses = {"ARCHIVE": f"127.0.0.1:{ARCHIVE}", "READING": f"127.0.0.1:{ARCHIVE + 1}"}
+    config = site(query=query, move_to=addresses)
     del config["documents"]["destinations"]
     gateway = Gateway(folder / "gateway", config)
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
-    files = {one.name: one for one in images()}
+    files = {path.name: path for path in images()}
     send_unchanged(list(files.values()))
     accepted = documents(gateway)["sources"][0]["accepted_total"]
     ct = ("1CT1", "CompressedSamples^CT1")
@@ -64,9 +67,12 @@ def search_and_fetch(folder: Path) -> None:
     keys = {"StudyInstanceUID": find(folder, "STUDY", {"StudyInstanceUID": "", "PatientID": "1CT1"})[0][0]}
     move = ["movescu", "-v", "-S", "-aec", "GATEWAY", "-aem", "ARCHIVE", "127.0.0.1", str(PORT)]
     assert "Success" in run(folder, *move, *options("STUDY", keys))
-    one = files["CT_small.dcm"]
-    without_an_archive_nothing_is_committed(one)
-    until(lambda: archive.objects() == {instance_of(one): behind_header(one.read_bytes())}, "the study there")
+    ct_file = files["CT_small.dcm"]
+    without_an_archive_nothing_is_committed(ct_file)
+    until(
+        lambda: archive.objects() == {instance_of(ct_file): behind_header(ct_file.read_bytes())},
+        "the study there",
+    )
     move[move.index("ARCHIVE")] = "STRANGER"
     assert "MoveDestinationUnknown" in run(folder, *move, *options("STUDY", keys))
 
@@ -79,19 +85,19 @@ def search_and_fetch(folder: Path) -> None:
         lines = log_lines(gateway.state, [], begin=None, end=None, limit=10_000, as_json=True)
         return [json.loads(line) for line in lines]
 
-    def who(did: str) -> list[str]:
-        return [one["by"] for one in audit() if one["did"] == did]
+    def actors(action: str) -> list[str]:
+        return [record["by"] for record in audit() if record["did"] == action]
 
-    until(lambda: len(who("read")) == 2, "lines about who got it")
-    assert who("read") == ["ARCHIVE, asked by MOVESCU at 127.0.0.1", "GETSCU at 127.0.0.1"]
-    assert set(who("search")) == {"FINDSCU at 127.0.0.1"}
-    assert ["PatientID"] in [one.get("places") for one in audit()]
-    senders = [one["sender"] for one in audit() if one["did"] == "received"]
+    until(lambda: len(actors("read")) == 2, "lines about who got it")
+    assert actors("read") == ["ARCHIVE, requested by MOVESCU at 127.0.0.1", "GETSCU at 127.0.0.1"]
+    assert set(actors("search")) == {"FINDSCU at 127.0.0.1"}
+    assert ["PatientID"] in [record.get("places") for record in audit()]
+    senders = [record["sender"] for record in audit() if record["did"] == "received"]
     assert len(senders) == accepted
-    assert all(one.endswith(" at 127.0.0.1") for one in senders)
+    assert all(sender.endswith(" at 127.0.0.1") for sender in senders)
     assert "1CT1" not in str(audit()), "of whom it is, and what was searched for"
-    assert [behind_header(each.read_bytes()) for each in fetched.iterdir()] == [
-        behind_header(one.read_bytes())
+    assert [behind_header(path.read_bytes()) for path in fetched.iterdir()] == [
+        behind_header(ct_file.read_bytes())
     ]
     cancelled_by_who_asked(folder)
     assert gateway.stop()[0] == 0
@@ -99,7 +105,7 @@ def search_and_fetch(folder: Path) -> None:
 
 
 def cancelled_by_who_asked(folder: Path) -> None:
-    """movescu breaks off after the first of 50 images: the others stay here."""
+    """movescu cancels after the first image, and most of the 100 images are never sent."""
     from pynetdicom import AE, evt
     from pynetdicom.sop_class import CTImageStorage
 
@@ -109,8 +115,8 @@ def cancelled_by_who_asked(folder: Path) -> None:
     )
     arrived, cancelled = [], threading.Event()
 
-    def take(event: evt.Event) -> int:
-        if arrived:  # the first one is reported now, and leads to the cancel
+    def on_store(event: evt.Event) -> int:
+        if arrived:  # the first image is reported now, which triggers the cancel
             cancelled.wait(patience(30))
             time.sleep(0.02)
         arrived.append(event.request.AffectedSOPInstanceUID)
@@ -118,41 +124,41 @@ def cancelled_by_who_asked(folder: Path) -> None:
 
     reading = AE(ae_title="READING")
     reading.add_supported_context(CTImageStorage)
-    handlers = [(evt.EVT_C_STORE, take)]
+    handlers = [(evt.EVT_C_STORE, on_store)]
     server = reading.start_server(("127.0.0.1", ARCHIVE + 1), block=False, evt_handlers=handlers)
     command = ["movescu", "-d", "-S", "--cancel", "1", "-aec", "GATEWAY", "-aem", "READING", "127.0.0.1"]
     command += [str(PORT), *options("STUDY", {"StudyInstanceUID": "1.2.3"})]
-    said = []
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as asking:
-        for line in asking.stdout:
-            said.append(line)
+    output = []
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        for line in process.stdout:
+            output.append(line)
             if "ancel" in line:
                 cancelled.set()
     server.shutdown()
-    assert "0xfe00" in "".join(said).lower(), said[-30:]  # PS3.4, C.4.2.1.5: ended by a cancel
+    assert "0xfe00" in "".join(output).lower(), output[-30:]  # PS3.4, C.4.2.1.5: terminated by cancel
     assert 0 < len(arrived) < 50
 
 
 def options(level: str, keys: dict[str, str]) -> list[str]:
     return [
-        word
+        arg
         for key, value in {"QueryRetrieveLevel": level, **keys}.items()
-        for word in ("-k", f"{key}={value}")
+        for arg in ("-k", f"{key}={value}")
     ]
 
 
 def find(folder: Path, level: str, keys: dict[str, str]) -> list[tuple[str, ...]]:
-    """The values that findscu gets for the keys, for each match."""
+    """Run findscu and return the values of `keys` for each match."""
     from pydicom.filereader import dcmread
 
-    answers = folder / "answers"
-    shutil.rmtree(answers, ignore_errors=True)
-    answers.mkdir()
+    response_dir = folder / "answers"
+    shutil.rmtree(response_dir, ignore_errors=True)
+    response_dir.mkdir()
     root = "-P" if level == "PATIENT" else "-S"
-    command = ["findscu", root, "-X", "-od", str(answers), "-aec", "GATEWAY", "127.0.0.1", str(PORT)]
+    command = ["findscu", root, "-X", "-od", str(response_dir), "-aec", "GATEWAY", "127.0.0.1", str(PORT)]
     run(folder, *command, *options(level, keys))
-    found = [dcmread(path, force=True) for path in sorted(answers.iterdir())]
-    return [tuple(str(one[key].value) for key in keys) for one in found]
+    responses = [dcmread(path, force=True) for path in sorted(response_dir.iterdir())]
+    return [tuple(str(response[key].value) for key in keys) for response in responses]
 
 
 def find_output(folder: Path, level: str, keys: dict[str, str], *more: str) -> str:

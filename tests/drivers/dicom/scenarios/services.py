@@ -1,7 +1,7 @@
-"""Each service with dcmtk and with Orthanc, in both roles, without and with TLS.
+"""Scenarios for each service against dcmtk and Orthanc, in both roles, with and without TLS.
 
-`SERVICES` says who does what; each scenario has to do all of its part. Programs of dcmtk that have no TLS go
-through a tunnel, as hospitals do it.
+`SERVICES` lists the roles to test with each peer, and each scenario must cover all of them. dcmtk programs
+without TLS support go through a tunnel, as is usual in hospitals.
 """
 
 from __future__ import annotations
@@ -27,64 +27,64 @@ from tests.patience import patience
 from tests.system.waiting import ROOT, until
 
 BOTH, SERVER, CALLER = {"server", "caller"}, {"server"}, {"caller"}
-SERVICES = {  # service → peer → roles in which the gateway meets it
+SERVICES = {  # service → peer → the gateway's roles
     "C-ECHO": {"dcmtk": BOTH, "Orthanc": BOTH},
     "C-STORE": {"dcmtk": BOTH, "Orthanc": BOTH},
     "C-FIND": {"dcmtk": BOTH, "Orthanc": BOTH},
     "worklist": {"dcmtk": BOTH, "Orthanc": BOTH},
     "C-MOVE": {"dcmtk": BOTH, "Orthanc": BOTH},
-    "C-GET": {"dcmtk": BOTH, "Orthanc": CALLER},  # Orthanc 1.10 answers C-GET, and does not ask
+    "C-GET": {"dcmtk": BOTH, "Orthanc": CALLER},  # Orthanc 1.10 serves C-GET but cannot request it
     "storage commitment": {"Orthanc": BOTH},  # dcmtk has no program for it
 }
-"""Procedure steps, which neither has: dcmjs-dimse, in `worklist.py`."""
-TUNNEL = 100  # the tunnel of a port listens so much above it
+"""Neither peer supports procedure steps. They are tested with dcmjs-dimse in `worklist.py`."""
+TUNNEL = 100  # offset from a port to its tunnel's port
 WORKLIST, HTTP = 11114, 8042
 CALLERS = {name: [] for name in ("FINDSCU", "MOVESCU", "GETSCU", "ARCHIVE", "GATEWAY")}
 
 
 def dcmtk(folder: Path) -> None:
-    """Without TLS."""
+    """Test all services with dcmtk, without TLS."""
     _with_dcmtk(Hospital(folder, has_tls=False))
 
 
 def dcmtk_with_tls(folder: Path) -> None:
-    """With certificates of both ends."""
+    """Test all services with dcmtk, with mutual TLS."""
     _with_dcmtk(Hospital(folder, has_tls=True))
 
 
 def orthanc(folder: Path) -> None:
-    """Without TLS."""
+    """Test all services with Orthanc, without TLS."""
     _with_orthanc(Hospital(folder, has_tls=False))
 
 
 def orthanc_with_tls(folder: Path) -> None:
-    """With certificates of both ends."""
+    """Test all services with Orthanc, with mutual TLS."""
     _with_orthanc(Hospital(folder, has_tls=True))
 
 
 class Hospital:
-    """A gateway and the programs around it."""
+    """A gateway and its peer programs."""
 
     def __init__(self, folder: Path, *, has_tls: bool) -> None:
         self.folder, self.has_tls = folder, has_tls
         self.done: set[tuple[str, str]] = set()
-        self.image = next(one for one in images() if one.name == "CT_small.dcm")
+        self.image = next(path for path in images() if path.name == "CT_small.dcm")
         self.running = ExitStack()
         authority = Authority(folder, "clinic")
         self.ca = str(authority.file)
         self.cert, self.key = map(str, authority.issue("peer"))
-        own = dict(zip(("cert", "key_file"), map(str, authority.issue("gateway")), strict=True))
-        self.own = {"transport": "tls", "ca": self.ca, **own} if has_tls else {}
+        gateway_files = dict(zip(("cert", "key_file"), map(str, authority.issue("gateway")), strict=True))
+        self.own = {"transport": "tls", "ca": self.ca, **gateway_files} if has_tls else {}
         self.site = Site(folder)
 
     def start(self, *, archive: int, commit: bool = False) -> None:
-        """The gateway, whose archive is at this port."""
+        """Start the gateway with its archive at port `archive`."""
         site = self.site
-        place, sections = f"127.0.0.1:{archive}", site.config["documents"]
+        address, sections = f"127.0.0.1:{archive}", site.config["documents"]
         source = sections["sources"]["modalities"]
-        source |= {"query": CALLERS, "worklist": CALLERS, "move_to": {"ARCHIVE": place}, **self.own}
-        source["report_to"] = {"ARCHIVE": place}
-        pacs = {"driver": "dicom", "host": place, "title": "ARCHIVE", "commit": commit, **self.own}
+        source |= {"query": CALLERS, "worklist": CALLERS, "move_to": {"ARCHIVE": address}, **self.own}
+        source["report_to"] = {"ARCHIVE": address}
+        pacs = {"driver": "dicom", "host": address, "title": "ARCHIVE", "commit": commit, **self.own}
         sections["destinations"]["pacs"] = pacs
         sections["routes"].append({"to": "pacs", "from": "modalities"})
         site.gateway.configure(site.config)
@@ -92,35 +92,35 @@ class Hospital:
         until(lambda: self.program("echoscu") is not None, "an answer to C-ECHO")
         site.send(order(1))
 
-    def program(self, name: str, *words: str, port: int = PORT) -> str | None:
-        """What a program of dcmtk says that calls the gateway; None where it fails."""
+    def program(self, name: str, *args: str, port: int = PORT) -> str | None:
+        """Run a dcmtk program against the gateway. Return its output, or None if it fails."""
         tls = ["+tls", self.key, self.cert, "+cf", self.ca] if self.has_tls else []
-        command = [name, "-v", *tls, "-aec", "GATEWAY", "127.0.0.1", str(port), *words]
+        command = [name, "-v", *tls, "-aec", "GATEWAY", "127.0.0.1", str(port), *args]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=patience(60))
         return done.stdout + done.stderr if done.returncode == 0 else None
 
-    def tunnelled(self, name: str, *words: str) -> str | None:
-        """As `program`, for one that has no TLS."""
+    def tunnelled(self, name: str, *args: str) -> str | None:
+        """Like `program`, for a program without TLS support."""
         port = PORT + (TUNNEL if self.has_tls else 0)
-        command = [name, "-v", "-aec", "GATEWAY", *words, "127.0.0.1", str(port)]
+        command = [name, "-v", "-aec", "GATEWAY", *args, "127.0.0.1", str(port)]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=patience(60))
         return done.stdout + done.stderr if done.returncode == 0 else None
 
-    def cli(self, *words: str) -> str:
-        """What a command of the gateway says."""
+    def cli(self, *args: str) -> str:
+        """Run a `gateway` command and return its output."""
         options = {"ca": "--ca", "cert": "--cert", "key_file": "--key"}
-        tls = [word for key, option in options.items() if self.has_tls for word in (option, self.own[key])]
-        return run(ROOT, sys.executable, "-m", "gateway.cli.main", *words, *tls)
+        tls = [arg for key, option in options.items() if self.has_tls for arg in (option, self.own[key])]
+        return run(ROOT, sys.executable, "-m", "gateway.cli.main", *args, *tls)
 
     def begin(self, *command: str) -> None:
-        """A program that runs until the end."""
+        """Start a program that runs until the scenario ends."""
         log = self.running.enter_context((self.folder / f"{Path(command[0]).name}.log").open("ab"))
         process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder)
         self.running.callback(process.wait)
         self.running.callback(process.kill)
 
     def tunnel_to_gateway(self) -> int:
-        """The port at which the gateway can be called without TLS."""
+        """Return a port at which the gateway can be reached without TLS."""
         if not self.has_tls:
             return PORT
         keys = f"cert={self.cert},key={self.key},cafile={self.ca}"
@@ -129,7 +129,7 @@ class Hospital:
         return PORT + TUNNEL
 
     def tunnel_from_gateway(self, port: int) -> int:
-        """The port at which the gateway calls a peer that has no TLS."""
+        """Return the port at which the gateway reaches a peer that lacks TLS support."""
         if not self.has_tls:
             return port
         keys = f"cert={self.cert},key={self.key},cafile={self.ca},verify=1"
@@ -142,7 +142,7 @@ class Hospital:
 
     @contextmanager
     def ended(self, peer: str) -> Iterator[None]:
-        """Nothing may be left out, or left running."""
+        """On exit, stop all programs and check that every service and role for `peer` was covered."""
         with self.running:
             yield
             assert self.site.gateway.stop()[0] == 0
@@ -170,8 +170,11 @@ def _with_dcmtk(hospital: Hospital) -> None:
         hospital.did("C-ECHO", "server")
         assert hospital.program("storescu", str(image)) is not None
         hospital.did("C-STORE", "server")
-        found = "CompressedSamples^CT1"
-        until(lambda: found in (hospital.program("findscu", "-S", *keys, "-k", "PatientName") or ""), found)
+        patient_name = "CompressedSamples^CT1"
+        until(
+            lambda: patient_name in (hospital.program("findscu", "-S", *keys, "-k", "PatientName") or ""),
+            patient_name,
+        )
         hospital.did("C-FIND", "server")
         assert "Muster^Max" in (hospital.program("findscu", "-W", "-k", "PatientName") or "")
         hospital.did("worklist", "server")
@@ -179,7 +182,7 @@ def _with_dcmtk(hospital: Hospital) -> None:
         hospital.did("C-MOVE", "server")
         (folder / "got").mkdir()
         assert hospital.tunnelled("getscu", "-S", "+B", "-od", str(folder / "got"), *keys) is not None
-        assert [instance_of(one) for one in (folder / "got").iterdir()] == [instance_of(image)]
+        assert [instance_of(path) for path in (folder / "got").iterdir()] == [instance_of(image)]
         hospital.did("C-GET", "server")
 
         # The gateway calls dcmtk
@@ -234,31 +237,31 @@ def _with_orthanc(hospital: Hospital) -> None:
         assert _accepted(hospital) >= before
         hospital.did("C-STORE", "server")
         query = {"Level": "Study", "Query": {"StudyInstanceUID": study, "PatientName": ""}}
-        answer = _rest("/modalities/gateway/query", query)["ID"]
-        (found,) = _rest(f"/queries/{answer}/answers?expand&simplify")
-        assert found["PatientName"] == "CompressedSamples^CT1"
+        query_id = _rest("/modalities/gateway/query", query)["ID"]
+        (match,) = _rest(f"/queries/{query_id}/answers?expand&simplify")
+        assert match["PatientName"] == "CompressedSamples^CT1"
         hospital.did("C-FIND", "server")
         _rest(f"/instances/{instance}", method="DELETE")
-        _rest(f"/queries/{answer}/retrieve", {"TargetAet": "ARCHIVE", "Synchronous": True})
+        _rest(f"/queries/{query_id}/retrieve", {"TargetAet": "ARCHIVE", "Synchronous": True})
         assert _rest("/instances") == [instance]
         hospital.did("C-MOVE", "server")
         (entry,) = _rest("/modalities/gateway/find-worklist", {"PatientName": "", "PatientID": ""})
         assert "Muster^Max" in json.dumps(entry)
         hospital.did("worklist", "server")
-        asked = _rest("/modalities/gateway/storage-commitment", {"Resources": [instance]})
-        place = f"/storage-commitment/{asked['ID']}"
-        until(lambda: _rest(place)["Status"] != "Pending", "a report of the gateway", within_s=60)
-        assert _rest(place)["Status"] == "Success"
+        commitment = _rest("/modalities/gateway/storage-commitment", {"Resources": [instance]})
+        status_path = f"/storage-commitment/{commitment['ID']}"
+        until(lambda: _rest(status_path)["Status"] != "Pending", "a report of the gateway", within_s=60)
+        assert _rest(status_path)["Status"] == "Success"
         hospital.did("storage commitment", "server")
 
 
 def _commands(hospital: Hospital, archive: str, study: str) -> None:
-    """Those that an engineer uses at an archive which has the image."""
+    """Run the commissioning commands against an archive that has the image."""
     uid = f"StudyInstanceUID={study}"
     assert "C-ECHO: " in hospital.cli("probe", "dicom", archive, "ARCHIVE")
     hospital.did("C-ECHO", "caller")
-    found = hospital.cli("probe", "dicom", archive, "ARCHIVE", "--find", "PatientID=1CT1")
-    assert "CompressedSamples^CT1" in found, found
+    output = hospital.cli("probe", "dicom", archive, "ARCHIVE", "--find", "PatientID=1CT1")
+    assert "CompressedSamples^CT1" in output, output
     for level, key in {"patient": "PatientID=1CT1", "series": uid, "image": uid}.items():
         assert "1 found" in hospital.cli(
             "probe", "dicom", archive, "ARCHIVE", "--level", level, "--find", key
@@ -267,25 +270,25 @@ def _commands(hospital: Hospital, archive: str, study: str) -> None:
     into = hospital.folder / "fetched"
     into.mkdir()
     assert "1 sent" in hospital.cli("dicom", "fetch", archive, "ARCHIVE", uid, "--into", str(into))
-    assert [instance_of(one) for one in into.iterdir()] == [instance_of(hospital.image)]
+    assert [instance_of(path) for path in into.iterdir()] == [instance_of(hospital.image)]
     hospital.did("C-GET", "caller")
     assert "1 sent" in hospital.cli("dicom", "fetch", archive, "ARCHIVE", uid, "--to", "GATEWAY")
     hospital.did("C-MOVE", "caller")
 
 
-def _search_worklist(hospital: Hospital, place: str) -> None:
-    words = ["probe", "dicom", place, "ARCHIVE", "--level", "worklist", "--find"]
+def _search_worklist(hospital: Hospital, address: str) -> None:
+    args = ["probe", "dicom", address, "ARCHIVE", "--level", "worklist", "--find"]
 
-    def found(key: str) -> str:
-        return hospital.cli(*words, key)
+    def search(key: str) -> str:
+        return hospital.cli(*args, key)
 
-    until(lambda: "Beispiel^Eva" in found("PatientID=77"), "an entry of the worklist")
-    assert "0 found" in found("PatientID=78")
+    until(lambda: "Beispiel^Eva" in search("PatientID=77"), "an entry of the worklist")
+    assert "0 found" in search("PatientID=78")
     hospital.did("worklist", "caller")
 
 
 def _write_worklist(folder: Path) -> None:
-    """One entry, as dcmtk and Orthanc keep it."""
+    """Write one worklist entry in the file format of dcmtk and Orthanc."""
     folder.mkdir(parents=True)
     entry, step = Dataset(), Dataset()
     entry.SpecificCharacterSet = "ISO_IR 100"
@@ -298,27 +301,27 @@ def _write_worklist(folder: Path) -> None:
     entry.ScheduledProcedureStepSequence = [step]
     entry.file_meta = FileMetaDataset()
     entry.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
-    entry.file_meta.MediaStorageSOPClassUID = "1.2.276.0.7230010.3.1.0.1"  # dcmtk's, for worklist files
+    entry.file_meta.MediaStorageSOPClassUID = "1.2.276.0.7230010.3.1.0.1"  # dcmtk's UID for worklist files
     entry.file_meta.MediaStorageSOPInstanceUID = "1.2.77.1"
     entry.save_as(folder / "entry.wl", enforce_file_format=True)
 
 
 def _queue(hospital: Hospital) -> dict[str, Any]:
-    found = documents(hospital.site.gateway)["destinations"]
-    return next(one for one in found if one["name"] == "pacs")
+    destinations = documents(hospital.site.gateway)["destinations"]
+    return next(destination for destination in destinations if destination["name"] == "pacs")
 
 
 def _accepted(hospital: Hospital) -> int:
-    found = documents(hospital.site.gateway)["sources"]
-    return sum(one["accepted_total"] for one in found if one["name"] == "modalities")
+    sources = documents(hospital.site.gateway)["sources"]
+    return sum(source["accepted_total"] for source in sources if source["name"] == "modalities")
 
 
 def _rest(path: str, body: Any = None, *, method: str | None = None) -> Any:
-    """What Orthanc answers; None where it does not."""
+    """Call Orthanc's REST API. Return the parsed response, or None if the request fails."""
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://127.0.0.1:{HTTP}{path}", data=data, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=patience(60)) as answer:
-            return json.loads(answer.read() or b"{}")
+        with urllib.request.urlopen(request, timeout=patience(60)) as response:
+            return json.loads(response.read() or b"{}")
     except OSError:
         return None

@@ -1,4 +1,4 @@
-"""Orders from a hospital's system, and modalities that work on them."""
+"""Scenarios for orders from a hospital information system and the modalities that perform them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ CALLERS = {"FINDSCU": ["127.0.0.0/8"], "CT1": [], "ELSEWHERE": ["10.0.0.1"]}
 def order(
     number: int, control: str = "NW", *, name: str = "Muster^Max", more: str = "", **fields: str
 ) -> str:
-    """ORM^O01 as IHE has it: identifiers, modality and station stand in the OBR."""
+    """Build an ORM^O01 message as IHE specifies it, with identifiers, modality and station in the OBR
+    segment.
+    """
     values = {
         "station": "CT1",
         "modality": "CT",
@@ -50,7 +52,7 @@ def order(
 
 
 class Site:
-    """A gateway whose worklist gets the messages of a folder."""
+    """A gateway whose worklist is fed by HL7 messages."""
 
     def __init__(self, folder: Path, **worklist: Any) -> None:
         source = {"driver": "dicom", "listen": f"127.0.0.1:{PORT}", "title": "GATEWAY", "worklist": CALLERS}
@@ -74,7 +76,7 @@ class Site:
         until(lambda: echo() == "", "an answer to C-ECHO")
 
     def send(self, *messages: str | bytes) -> dict[str, Any]:
-        """What the worklist says once it has all of them."""
+        """Send HL7 messages and return the worklist's status once all are processed."""
         for message in messages:
             data = message.encode() if isinstance(message, str) else message
             with socket.create_connection(("127.0.0.1", ORDERS), timeout=patience(10)) as ris:
@@ -85,25 +87,25 @@ class Site:
 
 
 def ask(folder: Path, *keys: str, title: str = "FINDSCU") -> list[Any]:
-    """The answers that `findscu -W` gets."""
+    """Run `findscu -W` and return the responses."""
     from pydicom.filereader import dcmread
 
-    answers = folder / "answers"
-    shutil.rmtree(answers, ignore_errors=True)
-    answers.mkdir()
-    command = ["findscu", "-v", "-W", "-X", "-od", str(answers), "-aet", title, "-aec", "GATEWAY"]
-    words = [word for key in keys for word in ("-k", key)]
-    said = run(folder, *command, "127.0.0.1", str(PORT), *words)
-    assert "Success" in said, said
-    return [dcmread(path, force=True) for path in sorted(answers.iterdir())]
+    response_dir = folder / "answers"
+    shutil.rmtree(response_dir, ignore_errors=True)
+    response_dir.mkdir()
+    command = ["findscu", "-v", "-W", "-X", "-od", str(response_dir), "-aet", title, "-aec", "GATEWAY"]
+    args = [arg for key in keys for arg in ("-k", key)]
+    output = run(folder, *command, "127.0.0.1", str(PORT), *args)
+    assert "Success" in output, output
+    return [dcmread(path, force=True) for path in sorted(response_dir.iterdir())]
 
 
 def names(folder: Path, *keys: str) -> list[str]:
-    return [str(one.PatientName) for one in ask(folder, "PatientName", *keys)]
+    return [str(entry.PatientName) for entry in ask(folder, "PatientName", *keys)]
 
 
 def orders_become_a_worklist(folder: Path) -> None:
-    """Entered, found by every key that modalities use, changed, and gone when cancelled."""
+    """Orders are entered, found by every key that modalities use, changed, and removed when cancelled."""
     site = Site(folder)
     site.start()
     second = order(2, name="Beispiel^Eva", station="MR1", modality="MR", time="203002010900")
@@ -115,14 +117,14 @@ def orders_become_a_worklist(folder: Path) -> None:
         "ScheduledProcedureStepID",
         "ScheduledProcedureStepDescription",
     ]
-    one, other = ask(folder, *keys, *(f"{STEP}.{name}" for name in in_step))
-    assert [str(one[key].value) for key in keys] == ["Muster^Max", "1", "A1", "1.2.3.1", "R1"]
-    step = one.ScheduledProcedureStepSequence[0]
+    entry, other = ask(folder, *keys, *(f"{STEP}.{name}" for name in in_step))
+    assert [str(entry[key].value) for key in keys] == ["Muster^Max", "1", "A1", "1.2.3.1", "R1"]
+    step = entry.ScheduledProcedureStepSequence[0]
     assert [str(step[key].value) for key in in_step] == [
         "CT", "CT1", "20300131", "0805", "S1", "Head without contrast",
     ]  # fmt: skip
     assert other.PatientName == "Beispiel^Eva"
-    for key, found in {
+    for key, expected in {
         f"{STEP}.Modality=MR": ["Beispiel^Eva"],
         f"{STEP}.ScheduledStationAETitle=CT1": ["Muster^Max"],
         f"{STEP}.ScheduledProcedureStepStartDate=20300131": ["Muster^Max"],
@@ -133,23 +135,23 @@ def orders_become_a_worklist(folder: Path) -> None:
         "PatientID=2": ["Beispiel^Eva"],
         "AccessionNumber=A?": ["Muster^Max", "Beispiel^Eva"],
     }.items():
-        assert names(folder, key) == found, key
-    stranger = ["findscu", "-v", "-W", "-aet", "ELSEWHERE", "-aec", "GATEWAY", "127.0.0.1", str(PORT)]
-    assert "Unknown Status: 0x124" in run(folder, *stranger, "-k", "PatientName")
+        assert names(folder, key) == expected, key
+    unauthorised = ["findscu", "-v", "-W", "-aet", "ELSEWHERE", "-aec", "GATEWAY", "127.0.0.1", str(PORT)]
+    assert "Unknown Status: 0x124" in run(folder, *unauthorised, "-k", "PatientName")
     site.send(order(1, "XO", time="203003010700"))
     assert names(folder, f"{STEP}.ScheduledProcedureStepStartDate=20300301") == ["Muster^Max"]
-    site.gateway.kill()  # what was acknowledged is still there
+    site.gateway.kill()  # acknowledged orders must survive
     site.start()
     assert names(folder) == ["Beispiel^Eva", "Muster^Max"]
     header = "MSH|^~\\&|ADT|CLINIC|GW||20260131090000||ADT^{0}|{0}|P|2.5\r"
-    site.send(header.format("A08") + "PID|||1^^^CLINIC||Neu^Max\r")  # another name
+    site.send(header.format("A08") + "PID|||1^^^CLINIC||Neu^Max\r")  # name change
     merged = "PID|||9^^^CLINIC||Neu^Max\rMRG|1^^^CLINIC\r"
     assert site.send(header.format("A40") + merged)["refused"] == 0
     assert names(folder, "PatientID=9") == ["Neu^Max"]
     assert names(folder, "PatientID=1") == []
-    site.send(order(3, name="Ohne^Ort", station=""))  # any station may do it
-    (one,) = ask(folder, "PatientName=Ohne*", f"{STEP}.ScheduledStationAETitle=MR7")
-    assert one.ScheduledProcedureStepSequence[0].ScheduledStationAETitle == "MR7"
+    site.send(order(3, name="Ohne^Ort", station=""))  # any station may perform it
+    (entry,) = ask(folder, "PatientName=Ohne*", f"{STEP}.ScheduledStationAETitle=MR7")
+    assert entry.ScheduledProcedureStepSequence[0].ScheduledStationAETitle == "MR7"
     assert "Ohne^Ort" in names(folder, f"{STEP}.ScheduledStationAETitle=MR*")
     site.send(order(1, "CA"), order(2, "DC"), order(3, "CA"))
     assert names(folder) == []
@@ -157,17 +159,17 @@ def orders_become_a_worklist(folder: Path) -> None:
 
 
 def orders_with_an_ipc_segment(folder: Path) -> None:
-    """OMI^O23 of dcm4che: two stations, names of people, a code, Latin-1."""
+    """Process dcm4che's OMI^O23 sample: two stations, person names, a code and Latin-1."""
     site = Site(folder)
     site.start()
     assert site.send(IMAGING_ORDER.read_bytes())["refused"] == 0
-    (one,) = ask(
+    (entry,) = ask(
         folder, "PatientName", "ReferringPhysicianName", "AccessionNumber", "StudyInstanceUID", STEP[:-3]
     )
-    assert str(one.PatientName) == "Smith^Lucy^Mark"
-    assert one.AccessionNumber == "AccessionNumber"
-    assert one.StudyInstanceUID == "1.2.392.200036.9125.0.198811291108.7"
-    step = one.ScheduledProcedureStepSequence[0]
+    assert str(entry.PatientName) == "Smith^Lucy^Mark"
+    assert entry.AccessionNumber == "AccessionNumber"
+    assert entry.StudyInstanceUID == "1.2.392.200036.9125.0.198811291108.7"
+    step = entry.ScheduledProcedureStepSequence[0]
     assert step.Modality == "CT"
     assert list(step.ScheduledStationAETitle) == ["ScheduledStationAET1", "ScheduledStationAET2"]
     assert (step.ScheduledProcedureStepStartDate, step.ScheduledProcedureStepStartTime) == (
@@ -181,12 +183,12 @@ def orders_with_an_ipc_segment(folder: Path) -> None:
 
 
 def character_sets(folder: Path) -> None:
-    """In the set that the modality asks for if all fits in it, else in Unicode."""
+    """Responses use the requested character set if it can encode all text, otherwise Unicode."""
     site = Site(folder)
     site.start()
     japanese = "Yamada^Tarou^^^^^L^A~山田^太郎^^^^^L^I~やまだ^たろう^^^^^L^P"
     site.send(order(1, name="Müller^Zoë"), order(2, name=japanese), order(3, name="Łukasz^Jan"))
-    for number, asked, expected, name in (
+    for number, requested, expected, name in (
         (1, "ISO_IR 100", "ISO_IR 100", "Müller^Zoë"),
         (1, "", "ISO_IR 192", "Müller^Zoë"),
         (2, "ISO_IR 100", "ISO_IR 192", "Yamada^Tarou=山田^太郎=やまだ^たろう"),
@@ -195,40 +197,44 @@ def character_sets(folder: Path) -> None:
         (3, "ISO_IR 101", "ISO_IR 101", "Łukasz^Jan"),
         (3, "LATIN", "ISO_IR 192", "Łukasz^Jan"),
     ):
-        (one,) = ask(folder, f"SpecificCharacterSet={asked}", "PatientName", f"PatientID={number}")
-        assert (one.SpecificCharacterSet, str(one.PatientName)) == (expected, name), (number, asked)
+        (entry,) = ask(folder, f"SpecificCharacterSet={requested}", "PatientName", f"PatientID={number}")
+        assert (entry.SpecificCharacterSet, str(entry.PatientName)) == (expected, name), (number, requested)
     assert site.gateway.stop()[0] == 0
 
 
 def places_of_a_site(folder: Path) -> None:
-    """The configuration says where they are; an order that says too little is set aside, and says where."""
+    """Field paths are configurable.
+
+    An incomplete order is dead-lettered, and the reason names the missing field.
+    """
     site = Site(folder, places={"ScheduledStationAETitle": "ZPS-2", "Modality": ["ZPS-3", "OBR-24"]})
     site.start()
     assert site.send(order(1, more="ZPS|1|MR7|MR"))["refused"] == 0
     assert names(folder, f"{STEP}.ScheduledStationAETitle=MR7", f"{STEP}.Modality=MR") == ["Muster^Max"]
     assert site.send(order(2, modality=""), order(3, time=""), order(4, "ZZ"))["refused"] == 3
     program = ["env", f"STATE_DIRECTORY={site.gateway.state}", sys.executable, "-m", "gateway.cli.main"]
-    said = run(ROOT, *program, "documents", "list", "--outcome", "refused")
-    assert "found nothing at ZPS-3 or OBR-24, expected Modality" in said
-    assert "expected ScheduledProcedureStepStartDate" in said
-    assert "found another order control at ORC-1" in said
-    assert "Muster" not in said
+    output = run(ROOT, *program, "documents", "list", "--outcome", "refused")
+    assert "found nothing at ZPS-3 or OBR-24, expected Modality" in output
+    assert "expected ScheduledProcedureStepStartDate" in output
+    assert "found an unsupported order control code in ORC-1" in output
+    assert "Muster" not in output
     assert names(folder) == ["Muster^Max"]
     assert site.gateway.stop()[0] == 0
 
 
 def procedure_steps(folder: Path) -> None:
-    """dcmjs-dimse begins and ends them, and the entry goes on."""
+    """dcmjs-dimse starts and ends procedure steps, and the entry's status follows."""
     site = Site(folder)
     site.start()
     site.send(order(1), order(2, name="Beispiel^Eva"))
     state = f"{STEP}.ScheduledProcedureStepStatus"
 
     def states() -> dict[str, str]:
-        found = ask(folder, "PatientID", f"{state}=*") + ask(folder, "PatientID", f"{state}=COMPLETED")
-        found += ask(folder, "PatientID", f"{state}=DISCONTINUED")
+        entries = ask(folder, "PatientID", f"{state}=*") + ask(folder, "PatientID", f"{state}=COMPLETED")
+        entries += ask(folder, "PatientID", f"{state}=DISCONTINUED")
         return {
-            one.PatientID: one.ScheduledProcedureStepSequence[0].ScheduledProcedureStepStatus for one in found
+            entry.PatientID: entry.ScheduledProcedureStepSequence[0].ScheduledProcedureStepStatus
+            for entry in entries
         }
 
     assert states() == {"1": "SCHEDULED", "2": "SCHEDULED"}
@@ -246,7 +252,7 @@ def procedure_steps(folder: Path) -> None:
     assert perform("set", "1.9.7", "COMPLETED") == 0x0112
     assert names(folder) == []
     assert states() == {"1": "COMPLETED", "2": "DISCONTINUED"}
-    site.send(order(1, "XO"), order(2, "XO", name="Beispiel^Eva"))  # what was broken off is to be done again
+    site.send(order(1, "XO"), order(2, "XO", name="Beispiel^Eva"))  # a discontinued step is scheduled again
     assert names(folder) == ["Beispiel^Eva"]
     assert perform("create", "1.9.9", "IN PROGRESS", study="1.2.3.2", step="S2", title="STRANGER") == 0x0124
     assert site.gateway.stop()[0] == 0
@@ -262,10 +268,13 @@ def perform(
     step: str = "",
     tls: dict[str, str] | None = None,
 ) -> int:
-    """The status that a modality gets. `tls`: files that it shows."""
-    said = {"verb": verb, "port": PORT, "title": title, "instance": instance, "status": status, "tls": tls}
+    """Send a procedure step request as a modality and return the status.
+
+    `tls` holds its certificate files.
+    """
+    request = {"verb": verb, "port": PORT, "title": title, "instance": instance, "status": status, "tls": tls}
     done = subprocess.run(
-        ["node", "perform.js", json.dumps({**said, "study": study, "step": step})],
+        ["node", "perform.js", json.dumps({**request, "study": study, "step": step})],
         cwd=PEER, capture_output=True, text=True, check=False,
         timeout=patience(60),
     )  # fmt: skip
@@ -274,51 +283,57 @@ def perform(
 
 
 def procedure_steps_for_another_system(folder: Path) -> None:
-    """What a modality begins and ends reaches the RIS once it is there; the archive gets images alone.
+    """Procedure steps reach the RIS once it is up, and the archive receives only images.
 
-    All with TLS.
+    All connections use TLS.
     """
     authority, site = Authority(folder, "clinic"), Site(folder)
-    theirs = dict(zip(("cert", "key"), map(str, authority.issue("peer")), strict=True))
-    theirs["ca"] = str(authority.file)
-    ours = dict(zip(("cert", "key_file"), map(str, authority.issue("gateway")), strict=True))
-    ours |= {"transport": "tls", "ca": theirs["ca"]}
+    peer_tls = dict(zip(("cert", "key"), map(str, authority.issue("peer")), strict=True))
+    peer_tls["ca"] = str(authority.file)
+    gateway_tls = dict(zip(("cert", "key_file"), map(str, authority.issue("gateway")), strict=True))
+    gateway_tls |= {"transport": "tls", "ca": peer_tls["ca"]}
     sections = site.config["documents"]
-    sections["sources"]["modalities"] |= ours
+    sections["sources"]["modalities"] |= gateway_tls
     sections["destinations"] |= {
         "ris": {
             "driver": "dicom",
             "host": "127.0.0.1:11115",
             "title": "RIS",
             "procedure_steps": True,
-            **ours,
+            **gateway_tls,
         },
-        "pacs": {"driver": "dicom", "host": f"127.0.0.1:{ARCHIVE}", "title": "ARCHIVE", **ours},
+        "pacs": {"driver": "dicom", "host": f"127.0.0.1:{ARCHIVE}", "title": "ARCHIVE", **gateway_tls},
     }
     sections["destinations"]["ris"]["procedure_steps"] = True
     del sections["routes"]
     site.gateway.configure(site.config)
-    archive, words = Archive(folder / "archive"), ("+tls", theirs["key"], theirs["cert"], "+cf", theirs["ca"])
-    archive.start(*words)
+    archive, args = (
+        Archive(folder / "archive"),
+        ("+tls", peer_tls["key"], peer_tls["cert"], "+cf", peer_tls["ca"]),
+    )
+    archive.start(*args)
     site.gateway.start()
-    until(lambda: echo("GATEWAY", *words) == "", "an answer to C-ECHO")
-    assert perform("create", "1.9.1", "IN PROGRESS", study="1.2.3.1", step="S1", tls=theirs) == 0
-    assert perform("set", "1.9.1", "COMPLETED", tls=theirs) == 0
-    image = next(one for one in images() if one.name == "CT_small.dcm")
-    store = ["storescu", "-v", *words, "-aec", "GATEWAY", "127.0.0.1", str(PORT), str(image)]
+    until(lambda: echo("GATEWAY", *args) == "", "an answer to C-ECHO")
+    assert perform("create", "1.9.1", "IN PROGRESS", study="1.2.3.1", step="S1", tls=peer_tls) == 0
+    assert perform("set", "1.9.1", "COMPLETED", tls=peer_tls) == 0
+    image = next(path for path in images() if path.name == "CT_small.dcm")
+    store = ["storescu", "-v", *args, "-aec", "GATEWAY", "127.0.0.1", str(PORT), str(image)]
     assert "(Success)" in run(folder, *store)
-    said = folder / "ris.txt"
-    with said.open("w") as output:
-        ris = subprocess.Popen(["node", "ris.js", "11115", json.dumps(theirs)], cwd=PEER, stdout=output)
+    ris_log = folder / "ris.txt"
+    with ris_log.open("w") as output:
+        ris = subprocess.Popen(["node", "ris.js", "11115", json.dumps(peer_tls)], cwd=PEER, stdout=output)
 
     def queues() -> dict[str, tuple[int, int, int]]:
-        found = documents(site.gateway)["destinations"]
-        return {one["name"]: (one["waiting"], one["delivered_total"], one["refused"]) for one in found}
+        destinations = documents(site.gateway)["destinations"]
+        return {
+            queue["name"]: (queue["waiting"], queue["delivered_total"], queue["refused"])
+            for queue in destinations
+        }
 
     until(lambda: queues()["ris"] == (0, 2, 0), "both steps at the RIS", within_s=60)
     until(lambda: queues()["pacs"] == (0, 1, 0), "the image at the archive")
-    steps = [json.loads(line) for line in said.read_text().splitlines() if line.startswith("{")]
-    assert [(one["verb"], one["instance"], one["status"]) for one in steps] == [
+    steps = [json.loads(line) for line in ris_log.read_text().splitlines() if line.startswith("{")]
+    assert [(step["verb"], step["instance"], step["status"]) for step in steps] == [
         ("create", "1.9.1", "IN PROGRESS"), ("set", "1.9.1", "COMPLETED"),
     ]  # fmt: skip
     assert archive.objects().keys() == {instance_of(image)}

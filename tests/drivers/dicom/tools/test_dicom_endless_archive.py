@@ -21,8 +21,8 @@ from tests.misbehaving_server import endless, serving
 
 
 def associate(port: int, timeout_s: float) -> Any:
-    place = HostPort("127.0.0.1", port)
-    peer = Peer(place=place, title="PACS", calling="GATEWAY", timeout_s=timeout_s, say=lambda _: None)
+    address = HostPort("127.0.0.1", port)
+    peer = Peer(place=address, title="PACS", calling="GATEWAY", timeout_s=timeout_s, say=lambda _: None)
     return peer.associate([build_context(Verification)])
 
 
@@ -73,10 +73,10 @@ def test_a_search_with_too_many_matches_is_aborted(monkeypatch: pytest.MonkeyPat
     archive, caller = AE(), waiting.WaitingAE()
     archive.add_supported_context(STUDY_ROOT_FIND)
     server = archive.start_server(("127.0.0.1", 0), block=False, evt_handlers=[(evt.EVT_C_FIND, respond)])
-    place = fetching.Archive("127.0.0.1", server.server_address[1], "PACS")
+    remote = fetching.Archive("127.0.0.1", server.server_address[1], "PACS")
     try:
-        assert len(fetching.find_studies(caller, place, {"PatientID": "3"})) == 3
+        assert len(fetching.find_studies(caller, remote, {"PatientID": "3"})) == 3
         with pytest.raises(fetching.FetchError, match="more than 3 matches"):
-            fetching.find_studies(caller, place, {"PatientID": "4"})
+            fetching.find_studies(caller, remote, {"PatientID": "4"})
     finally:
         archive.shutdown()

@@ -1,4 +1,6 @@
-"""Orders, the worklist that modalities see, and what they report, with dcmtk and dcmjs-dimse."""
+"""Interoperability tests for orders, the modality worklist and procedure steps, with dcmtk
+and dcmjs-dimse.
+"""
 
 from __future__ import annotations
 
@@ -32,17 +34,17 @@ def test_orders_with_an_ipc_segment(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_each_modality_reads_every_character(tmp_path: Path) -> None:
+def test_responses_use_a_suitable_character_set(tmp_path: Path) -> None:
     run_apart(worklist.character_sets, tmp_path)
 
 
 @pytest.mark.long
-def test_places_of_a_site_and_orders_that_say_too_little(tmp_path: Path) -> None:
+def test_custom_field_paths_and_incomplete_orders(tmp_path: Path) -> None:
     run_apart(worklist.places_of_a_site, tmp_path)
 
 
 @pytest.mark.long
-def test_procedure_steps_move_entries_on(tmp_path: Path) -> None:
+def test_procedure_steps_update_entry_status(tmp_path: Path) -> None:
     require("dcmjs-dimse")
     run_apart(worklist.procedure_steps, tmp_path)
 
