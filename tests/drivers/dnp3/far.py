@@ -43,8 +43,7 @@ class Outstation:
     def __init__(self, **settings: object) -> None:
         self.plant = Plant(g1=8, g3=2, g10=4, g20=4, g30=8, g40=4)
         self.buffer = EventBuffer((1000, 1000, 1000))
-        # as given
-        config = OutstationSettings(**{"functions": ALL, "confirm_s": 5, **settings})  # type: ignore[arg-type]
+        config = OutstationSettings(**{"functions": ALL, "confirm_s": 5, **settings})  # type: ignore[arg-type]  # keys come from the test
         self.session = OutstationSession(self.plant, config, self.buffer)
         self.asked: list[Asked] = []
         self.heard: list[Event] = []

@@ -106,8 +106,7 @@ class Centre:
         listener = self.site.outstation.listener
         assert listener is not None
         connection = listener._admit((self.host, self._port))
-        # asked for its TLS only
-        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]
+        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]  # only used for TLS info
         if pump is None:
             return False
         self.is_held = False
@@ -208,8 +207,8 @@ class Centre:
     def events_of(self, group: int, index: int) -> list[Any]:
         """Return the values received for one point in order, or the flags where these hold the state."""
         values = [value for value in self.told if (value.group, value.index) == (group, index)]
-        return [value.fields[1] if len(value.fields) > 1 and value.fields[1] != value.time_ms else value.fields[0]
-                for value in values]  # fmt: skip
+        return [item.fields[1] if len(item.fields) > 1 and item.fields[1] != item.time_ms else item.fields[0]
+                for item in values]  # fmt: skip
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
         """Schedule delivery of `data` after the delay, preserving order."""

@@ -93,8 +93,7 @@ def test_unparsable_objects_are_logged_and_trigger_an_integrity_poll(
         driven(SITE, script)
     records = [record for record in caplog.records if "cannot parse frame" in record.message]
     assert len(records) == 2
-    # a fact
-    assert all(record.octets and rest.endswith(record.octets) for record in records)  # type: ignore[attr-defined]
+    assert all(record.octets and rest.endswith(record.octets) for record in records)  # type: ignore[attr-defined]  # set through extra
 
 
 def test_repeated_parse_errors_do_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
@@ -255,8 +254,7 @@ def test_outstation_restart_during_a_poll_repeats_the_startup() -> None:
 def test_outstation_that_rejects_everything_is_not_flooded() -> None:
     async def script(rig: Rig) -> None:
         refusing = rig.station
-        # for this test
-        refusing.plant.read = lambda *_args: Indications.PARAMETER_ERROR  # type: ignore[method-assign]
+        refusing.plant.read = lambda *_args: Indications.PARAMETER_ERROR  # type: ignore[method-assign]  # test stub
         await asyncio.sleep(600)
         assert "integrity poll: rejected with PARAMETER_ERROR" in rig.driver.devices["rtu"].reason
         assert rig.driver.devices["rtu"].state == "degraded"
