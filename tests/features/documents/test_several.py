@@ -65,7 +65,7 @@ def test_nothing_is_stored_if_one_part_of_a_file_is_rejected(tmp_path: Path) -> 
     async def work(service: DocumentService) -> None:
         source = source_of(service, "MSH-9.2")
         large = b"NTE|" + b"x" * 300 + b"\r"  # through the spool
-        with pytest.raises(ValueError, match="no delimiters"):
+        with pytest.raises(ValueError, match="invalid delimiters"):
             await source.accept([ONE + large + b"MSH|||||||\r" + TWO], may_be_several=True)
         assert service.status()[0].waiting == 0
         assert (source.accepted, source.refused) == (0, 1)

@@ -72,5 +72,5 @@ def test_wildcards_in_fhir_lists_and_dicom_values() -> None:
 
 @pytest.mark.parametrize("place", ["OBX[*]", "OBX-8.1[*]", "OBX[*][*]-8"])
 def test_a_misplaced_wildcard_is_an_error(place: str) -> None:
-    with pytest.raises(ValueError, match="expected a place such as"):
+    with pytest.raises(ValueError, match="expected a field path such as"):
         FieldReader(HL7, [place])
