@@ -1,4 +1,4 @@
-"""The example configs/substation as it is, but for its ports: meters, a bay controller, and c104 above."""
+"""Run the example configs/substation with only its ports changed: meters, a bay controller, and c104."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ EXAMPLE = ROOT / "configs" / "substation"
 
 
 @pytest.mark.long
-def test_a_control_centre_sees_and_switches_what_is_behind_two_protocols(
+def test_control_centre_reads_and_switches_devices_of_two_protocols(
     make_gateway: Callable[..., Gateway],
 ) -> None:
     require("c104")
@@ -42,7 +42,7 @@ def test_a_control_centre_sees_and_switches_what_is_behind_two_protocols(
         client = ControlCentre(port)
         try:
             until(lambda: client.order("unmute"), "c104 is connected, and started")
-            until(lambda: any(one["quality"] & 127 == 0 for one in client.values(1001)), "a voltage")
+            until(lambda: any(value["quality"] & 127 == 0 for value in client.values(1001)), "a voltage")
             until(lambda: client.values(2001), "the breaker")
             assert client.order("careful"), "selected at the bay controller, then switched there"
             until(lambda: client.values(2001)[-1]["state"] == 2, "the breaker is closed")

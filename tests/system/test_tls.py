@@ -1,4 +1,4 @@
-"""TLS to a real broker: both sides show certificates, and a wrong one is named for what it is."""
+"""Mutual TLS with a real broker. Certificate errors are reported with their cause."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.system.waiting import Background, until
 
 
 def site(plant: Plant, port: int, **tls: str) -> dict[str, Any]:
-    """One device over TLS."""
+    """Return a configuration with one device and a TLS uplink."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -38,29 +38,29 @@ def site(plant: Plant, port: int, **tls: str) -> dict[str, Any]:
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_both_sides_show_certificates_and_faults_are_named(
+def test_mutual_tls_works_and_certificate_errors_are_reported(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("mosquitto")
-    ours, theirs = Authority(tmp_path, "ours"), Authority(tmp_path, "theirs")
-    cert, key = ours.issue("broker")
-    good = {name: str(file) for name, file in zip(("cert", "key_file"), ours.issue("gw"), strict=True)}
+    trusted_ca, other_ca = Authority(tmp_path, "ours"), Authority(tmp_path, "theirs")
+    cert, key = trusted_ca.issue("broker")
+    good = {name: str(file) for name, file in zip(("cert", "key_file"), trusted_ca.issue("gw"), strict=True)}
     strange = {
-        name: str(file) for name, file in zip(("cert", "key_file"), theirs.issue("strange"), strict=True)
+        name: str(file) for name, file in zip(("cert", "key_file"), other_ca.issue("strange"), strict=True)
     }
-    config = f"cafile {ours.file}\ncertfile {cert}\nkeyfile {key}\nrequire_certificate true"
+    config = f"cafile {trusted_ca.file}\ncertfile {cert}\nkeyfile {key}\nrequire_certificate true"
     with mosquitto(tmp_path, config) as broker:
-        gateway = make_gateway(site(plant, broker.port, ca=str(ours.file), **good))
+        gateway = make_gateway(site(plant, broker.port, ca=str(trusted_ca.file), **good))
         gateway.start()
         gateway.await_connected()
         until(lambda: gateway.uplink()["acknowledged_total"] > 10, "values over TLS")
 
-        gateway.configure(site(plant, broker.port, ca=str(theirs.file), **good))
+        gateway.configure(site(plant, broker.port, ca=str(other_ca.file), **good))
         assert "uplinks_restarted=1" in gateway.reload()
-        until(lambda: "TLS certificate refused" in gateway.uplink()["reason"], "the reason")
-        gateway.await_log("TLS certificate refused")
+        until(lambda: "TLS certificate rejected" in gateway.uplink()["reason"], "the reason")
+        gateway.await_log("TLS certificate rejected")
 
-        gateway.configure(site(plant, broker.port, ca=str(ours.file), **strange))
+        gateway.configure(site(plant, broker.port, ca=str(trusted_ca.file), **strange))
         gateway.reload()
         until(lambda: gateway.uplink()["state"] != "up" and gateway.uplink()["reason"], "a reason")
         until(
@@ -68,17 +68,17 @@ def test_both_sides_show_certificates_and_faults_are_named(
             "attempts",
         )
 
-        # the same files with other content, as a renewal leaves them
-        gateway.configure(site(plant, broker.port, ca=str(ours.file), **good))
+        # renew the certificate: same paths, new content
+        gateway.configure(site(plant, broker.port, ca=str(trusted_ca.file), **good))
         gateway.reload()
         gateway.await_connected()
-        ours.issue("gw")
+        trusted_ca.issue("gw")
         assert "uplinks_restarted=1" in gateway.reload()
         gateway.await_connected()
         (tmp_path / "gw.key").write_text("no key")
-        said = gateway.reload()
-        assert "the old one stays" in said
-        assert "do not work together" in said
+        output = gateway.reload()
+        assert "the previous one stays active" in output
+        assert "are not a valid pair" in output
         gateway.await_connected()
         assert gateway.stop()[0] == 0
 
@@ -86,22 +86,22 @@ def test_both_sides_show_certificates_and_faults_are_named(
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_certificate_that_has_ended_is_named(
+def test_expired_certificate_is_reported(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("mosquitto")
-    ours = Authority(tmp_path, "ours")
-    cert, key = ours.issue("broker", days=-1)
-    with mosquitto(tmp_path, f"cafile {ours.file}\ncertfile {cert}\nkeyfile {key}") as broker:
-        gateway = make_gateway(site(plant, broker.port, ca=str(ours.file)))
+    authority = Authority(tmp_path, "ours")
+    cert, key = authority.issue("broker", days=-1)
+    with mosquitto(tmp_path, f"cafile {authority.file}\ncertfile {cert}\nkeyfile {key}") as broker:
+        gateway = make_gateway(site(plant, broker.port, ca=str(authority.file)))
         gateway.start()
         until(lambda: "expired" in gateway.uplink()["reason"], "the reason")
         assert gateway.get("/healthz").code == 200
         assert gateway.stop()[0] == 0
-        assert gateway.log.count("link is down") <= 2  # once for the broker, once for nothing else
+        assert gateway.log.count("link is down") <= 2  # not logged on every retry
 
 
-def test_a_bad_key_file_stops_the_start_with_one_line(
+def test_invalid_pem_file_aborts_startup_with_one_line(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     bad = tmp_path / "bad.pem"

@@ -1,6 +1,6 @@
-"""The section "Try it" of each protocol's page, typed as it is printed: from a simulator to a broker.
+"""Run the "Try it" section of each protocol's page exactly as printed, from a simulator to a broker.
 
-The pages name the usual ports, so each trial runs in a network of its own.
+The pages use the standard ports, so each walkthrough runs in its own network namespace.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ CHANGING = {"v"}  # fields of a printed message that differ from run to run
 
 
 class Trial:
-    """What a page tells the reader to save, to type and to expect."""
+    """The configuration, commands and expected output of a page's "Try it" section."""
 
     def __init__(self, kind: str) -> None:
         page = (ROOT / "drivers" / kind / "README.md").read_text()
@@ -40,12 +40,12 @@ class Trial:
         self.shown = [message(line.replace(",…}", "}")) for line in blocks["text"].splitlines()]
 
     def lacks(self, output: str) -> list[str]:
-        """The topics of the printed messages that the subscriber has not shown."""
-        came = [message(line) for line in output.split("\n")[:-1]]
+        """Return the topics of the documented messages that are missing from the subscriber's output."""
+        received = [message(line) for line in output.split("\n")[:-1]]
         return [
             topic
             for topic, printed in self.shown
-            if not any(topic == other and is_like(payload, printed) for other, payload in came)
+            if not any(topic == other and is_like(payload, printed) for other, payload in received)
         ]
 
 
@@ -67,9 +67,9 @@ def has_broker() -> bool:
 
 
 def follow_the_page(folder: Path) -> None:
-    """Runs in namespaces of its own. They end with it, and so do all programs in them."""
-    trial = Trial(folder.name)
-    (folder / "trial.yaml").write_text(trial.configuration)
+    """Run the walkthrough. The caller provides private namespaces, so all programs exit with this one."""
+    walkthrough = Trial(folder.name)
+    (folder / "trial.yaml").write_text(walkthrough.configuration)
     subprocess.run(["ip", "link", "set", "lo", "multicast", "on"], check=True)
     subprocess.run(["ip", "route", "add", "224.0.0.0/4", "dev", "lo"], check=True)
     activated = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
@@ -84,22 +84,22 @@ def follow_the_page(folder: Path) -> None:
         return terminal
 
     def screens() -> str:
-        return "".join(f"\n$ {one.args}\n{path.read_text()[-900:]}" for path, one in programs.items())
+        return "".join(f"\n$ {process.args}\n{path.read_text()[-900:]}" for path, process in programs.items())
 
     def shows_all(subscriber: Path) -> bool:
-        time.sleep(0.25)  # each look reads all that has come
-        return not trial.lacks(subscriber.read_text())
+        time.sleep(0.25)  # each poll rereads the whole output
+        return not walkthrough.lacks(subscriber.read_text())
 
     broker = start([require("mosquitto"), "-v"])
     until(has_broker, screens)
-    subscriber = start(trial.commands[0])
+    subscriber = start(walkthrough.commands[0])
     until(lambda: "SUBACK" in broker.read_text(), screens)
-    for command in trial.commands[1:]:
+    for command in walkthrough.commands[1:]:
         start(command)
     until(lambda: shows_all(subscriber), screens)
     if folder.name == "fhir":
         until(lambda: re.search(r"POST /r4.*: 200", screens()), screens)
-    assert all(one.poll() is None for one in programs.values()), screens()
+    assert all(process.poll() is None for process in programs.values()), screens()
     assert "Traceback" not in screens(), screens()
 
 
@@ -107,7 +107,7 @@ def follow_the_page(folder: Path) -> None:
 @pytest.mark.interop
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_trial_shows_what_its_page_prints(kind: str, tmp_path: Path) -> None:
+def test_walkthrough_produces_the_documented_output(kind: str, tmp_path: Path) -> None:
     for peer in ("mosquitto", "mosquitto_sub", "ip"):
         require(peer)
     (tmp_path / kind).mkdir()
@@ -115,7 +115,7 @@ def test_the_trial_shows_what_its_page_prints(kind: str, tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_readme_leads_to_the_trial_and_it_names_the_extra_that_it_needs(kind: str) -> None:
+def test_readme_links_to_the_walkthrough_which_names_its_required_extra(kind: str) -> None:
     assert f"(drivers/{kind}/README.md#try-it)" in (ROOT / "README.md").read_text()
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert (f"pip install -e '.[{kind}]'" in Trial(kind).text) is (kind in extras)

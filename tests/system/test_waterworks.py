@@ -1,4 +1,4 @@
-"""The example configs/waterworks as it is, but for its ports: pumps, a reservoir, and opendnp3 above."""
+"""Run the example configs/waterworks with only its ports changed: pumps, a reservoir, and opendnp3."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EXAMPLE = ROOT / "configs" / "waterworks"
 
 
 @pytest.mark.long
-def test_a_control_room_sees_and_controls_what_is_behind_two_protocols(
+def test_control_room_reads_and_controls_devices_of_two_protocols(
     make_gateway: Callable[..., Gateway],
 ) -> None:
     with (
@@ -36,14 +36,14 @@ def test_a_control_room_sees_and_controls_what_is_behind_two_protocols(
         gateway = make_gateway()
         (gateway.config_dir / "gateway.yaml").write_text(text)
         gateway.start()
-        room = Dnp3Master(port)
+        master = Dnp3Master(port)
         try:
-            until(lambda: any(room.values("Analog", 1)), "the flow of the second pump")
-            until(lambda: any(room.values("Analog", 10)), "the level of the reservoir")
-            assert room.order("direct AnalogOutputInt16 0 900")["points"] == [[0, "SUCCESS", "SUCCESS"]]
-            until(lambda: room.values("AnalogOutputStatus", 0)[-1] == 900, "the speed of the first pump")
-            assert room.order("direct AnalogOutputInt16 0 90")["points"] == [[0, "SUCCESS", "OUT_OF_RANGE"]]
-            assert room.order("sbo crob 1 3")["points"] == [[1, "SUCCESS", "SUCCESS"]]
-            until(lambda: room.values("BinaryOutputStatus", 1)[-1] is True, "the valve is open")
+            until(lambda: any(master.values("Analog", 1)), "the flow of the second pump")
+            until(lambda: any(master.values("Analog", 10)), "the level of the reservoir")
+            assert master.order("direct AnalogOutputInt16 0 900")["points"] == [[0, "SUCCESS", "SUCCESS"]]
+            until(lambda: master.values("AnalogOutputStatus", 0)[-1] == 900, "the speed of the first pump")
+            assert master.order("direct AnalogOutputInt16 0 90")["points"] == [[0, "SUCCESS", "OUT_OF_RANGE"]]
+            assert master.order("sbo crob 1 3")["points"] == [[1, "SUCCESS", "SUCCESS"]]
+            until(lambda: master.values("BinaryOutputStatus", 1)[-1] is True, "the valve is open")
         finally:
-            room.close()
+            master.close()

@@ -1,4 +1,6 @@
-"""The wheel, installed on its own: links lead somewhere, examples run, commands find files and drivers."""
+"""Tests of the installed wheel: manual links resolve, examples run, and commands find their files and
+drivers.
+"""
 
 from __future__ import annotations
 
@@ -24,36 +26,36 @@ DRIVER = ROOT / "examples/driver-hwmon"
 
 @pytest.fixture(scope="module")
 def homes(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
-    """Where it is installed, without a checkout around it, and where the example driver is."""
+    """Install the gateway and the example driver outside the checkout, and return both directories."""
     built = tmp_path_factory.mktemp("wheels")
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
     build = [*pip, "wheel", "--no-deps", "--no-build-isolation", "--no-index", "--wheel-dir", str(built)]
     subprocess.run([*build, str(ROOT), str(DRIVER)], check=True, timeout=patience(240))
 
     def install(pattern: str) -> Path:
-        (wheel,), home = built.glob(pattern), tmp_path_factory.mktemp("home")
-        words = ["install", "--no-deps", "--no-index", "--no-compile", "--target", str(home), str(wheel)]
-        subprocess.run([*pip, *words], check=True, timeout=patience(120))
-        return home
+        (wheel,), target = built.glob(pattern), tmp_path_factory.mktemp("home")
+        args = ["install", "--no-deps", "--no-index", "--no-compile", "--target", str(target), str(wheel)]
+        subprocess.run([*pip, *args], check=True, timeout=patience(120))
+        return target
 
     return install("edge_gateway-*.whl"), install("edge_driver_hwmon-*.whl")
 
 
 @pytest.fixture(scope="module")
 def home(homes: tuple[Path, Path]) -> Path:
-    """Where the gateway is installed."""
+    """Return the gateway's installation directory."""
     return homes[0]
 
 
 @pytest.fixture
 def gateway(homes: tuple[Path, Path], tmp_path: Path) -> Callable[..., subprocess.CompletedProcess[str]]:
-    """The command, in an empty directory; `has_driver`: with the example driver installed beside it."""
+    """Return a function that runs `gateway` in an empty directory. `has_driver` adds the example driver."""
 
-    def run(*words: str, has_driver: bool = False) -> subprocess.CompletedProcess[str]:
-        path = [str(home) for home in homes[: 1 + has_driver]]
+    def run(*args: str, has_driver: bool = False) -> subprocess.CompletedProcess[str]:
+        path = [str(directory) for directory in homes[: 1 + has_driver]]
         program = f"import sys; sys.path[:0] = {path!r}; from gateway.cli.main import main; main()"
         return subprocess.run(
-            [sys.executable, "-c", program, *words],
+            [sys.executable, "-c", program, *args],
             capture_output=True, text=True, check=False, cwd=tmp_path, timeout=patience(60),
             env={key: value for key, value in os.environ.items() if key != "PYTHONPATH"},
         )  # fmt: skip
@@ -61,7 +63,7 @@ def gateway(homes: tuple[Path, Path], tmp_path: Path) -> Callable[..., subproces
     return run
 
 
-def test_every_link_of_the_manual_leads_somewhere(home: Path) -> None:
+def test_every_link_in_the_manual_resolves(home: Path) -> None:
     pages = [*(home / MANUAL).rglob("*.md")]
     assert {"README.md", "operation.md"} <= {page.name for page in pages}
     links = [
@@ -87,31 +89,31 @@ def test_the_examples_run(home: Path) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_commands_find_what_came_with_them(
+def test_commands_find_their_bundled_files(
     gateway: Callable[..., subprocess.CompletedProcess[str]], tmp_path: Path
 ) -> None:
     assert "eastron-sdm630" in gateway("maps").stdout
-    said = gateway("schema")
-    assert (said.returncode, said.stdout) == (0, "wrote gateway.schema.json\n"), said.stderr
+    result = gateway("schema")
+    assert (result.returncode, result.stdout) == (0, "wrote gateway.schema.json\n"), result.stderr
     assert gateway("schema", "--check").returncode == 0
     written = (tmp_path / "gateway.schema.json").read_bytes()
     assert written == (ROOT / "configs/gateway.schema.json").read_bytes()
 
 
-def test_a_driver_installed_beside_it_is_checked_and_explained(
+def test_separately_installed_driver_works_with_the_commands(
     site: Path, gateway: Callable[..., subprocess.CompletedProcess[str]]
 ) -> None:
     installed = partial(gateway, has_driver=True)
     assert "no errors: 1 link, 1 device, 6 tags" in installed("check", str(site)).stdout
     assert "6 sensors" in installed("plan", str(site)).stdout
-    said = installed("explain", "cabinet/cpu", str(site), "--value", "45.5").stdout
-    assert "cabinet/cpu" in said
-    assert "45.5" in said
+    output = installed("explain", "cabinet/cpu", str(site), "--value", "45.5").stdout
+    assert "cabinet/cpu" in output
+    assert "45.5" in output
     sensors = installed("scan", "hwmon", "--sys", str(site / "sys")).stdout.split()
     assert sensors == ["coretemp/temp1", "nct6775/fan2", "28-0316a2794b00", "28-0316a2794bff"]
     text = (site / "gateway.yaml").read_text()
     text = text.replace("coretemp/temp1", "coretemp/volt1").replace("fan2,", "fan2, write: {},")
     (site / "gateway.yaml").write_text(text)
-    faults = installed("check", str(site)).stdout
-    assert "found 'coretemp/volt1', expected such as coretemp/temp1, nct6775/fan2 or" in faults
-    assert "found write: of a sensor, expected no write: it is only read" in faults
+    errors = installed("check", str(site)).stdout
+    assert "found 'coretemp/volt1', expected an address such as coretemp/temp1, nct6775/fan2 or" in errors
+    assert "found write: for a sensor, expected no write: sensors are read-only" in errors

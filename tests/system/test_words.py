@@ -1,4 +1,4 @@
-"""The commands of the command line that end by themselves: what they print and their exit codes."""
+"""Output and exit codes of the commands that run to completion."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from tests.patience import patience
 from tests.system.waiting import ROOT
 
 
-def as_process(*words: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
-    """`gateway …` as people start it: what others here call, which costs less."""
+def as_process(*args: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
+    """Run `gateway …` as a real subprocess. Most tests here use the cheaper `gateway` helper instead."""
     done = subprocess.run(
-        [sys.executable, "-m", "gateway.cli.main", *words],
+        [sys.executable, "-m", "gateway.cli.main", *args],
         cwd=cwd, env={"PYTHONPATH": str(ROOT), "PATH": "/usr/bin:/bin"}, capture_output=True, text=True,
         timeout=patience(50), check=False,
     )  # fmt: skip
@@ -24,13 +24,13 @@ def as_process(*words: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str
     return done
 
 
-def test_check_of_a_sound_configuration() -> None:
+def test_check_of_a_valid_configuration() -> None:
     done = as_process("check", "configs/demo")
     assert done.returncode == 0, done.stdout
     assert "no errors: 1 link, 3 devices" in done.stdout
 
 
-def test_check_prints_every_fault_with_its_place_and_exits_78(tmp_path: Path) -> None:
+def test_check_prints_every_error_with_its_position_and_exits_78(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(
         "version: 1\n"
         "gateway: {name: gw}\n"
@@ -47,9 +47,10 @@ def test_check_prints_every_fault_with_its_place_and_exits_78(tmp_path: Path) ->
     done = gateway("check", str(tmp_path))
     assert done.returncode == 78
     for line, fact in ((4, "timeout"), (6, "plcx"), (7, "1.5"), (9, "missing.pem"), (11, "nowhere")):
-        assert any(f"gateway.yaml:{line}:" in one and fact in one for one in done.stdout.splitlines()), (
-            done.stdout
-        )
+        assert any(
+            f"gateway.yaml:{line}:" in output_line and fact in output_line
+            for output_line in done.stdout.splitlines()
+        ), done.stdout
     assert "errors" in done.stderr
 
 
@@ -61,18 +62,18 @@ def test_check_finds_certificates_that_cannot_be_used(tmp_path: Path) -> None:
     done = gateway("check", str(tmp_path))
     assert done.returncode == 78
     assert "gateway.yaml:4:" in done.stdout
-    assert "holds no certificate" in done.stdout
+    assert "contains no certificate" in done.stdout
 
 
 @pytest.mark.parametrize("command", ["check", "run", "plan"])
-def test_a_directory_without_configuration(command: str, tmp_path: Path) -> None:
+def test_missing_configuration_exits_78(command: str, tmp_path: Path) -> None:
     done = as_process(command, str(tmp_path / "nowhere"), cwd=tmp_path)
     assert done.returncode == 78
     assert "nowhere" in done.stdout + done.stderr
     assert not (tmp_path / "state").exists()
 
 
-def test_run_of_a_wrong_configuration_says_every_fault_and_opens_nothing(tmp_path: Path) -> None:
+def test_run_of_an_invalid_configuration_reports_every_error_and_opens_nothing(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 2\ngateway: {nam: x}\n")
     done = as_process("run", str(tmp_path), "--state", str(tmp_path / "state"))
     assert done.returncode == 78
@@ -81,7 +82,7 @@ def test_run_of_a_wrong_configuration_says_every_fault_and_opens_nothing(tmp_pat
     assert not (tmp_path / "state").exists()
 
 
-def test_plan_of_the_demo_tells_what_each_link_costs() -> None:
+def test_plan_of_the_demo_shows_the_load_of_each_link() -> None:
     done = gateway("plan", "configs/demo")
     assert done.returncode == 0, done.stderr
     assert "plc" in done.stdout
@@ -89,8 +90,8 @@ def test_plan_of_the_demo_tells_what_each_link_costs() -> None:
     slow = gateway("plan", "configs/demo", "--answer-time", "100ms")
     assert slow.returncode == 0
     assert "above 70%" in slow.stdout, "utilisation above 70 % is not warned of"
-    wrong = gateway("plan", "configs/demo", "--answer-time", "soon")
-    assert wrong.returncode == 2
+    invalid = gateway("plan", "configs/demo", "--answer-time", "soon")
+    assert invalid.returncode == 2
 
 
 @pytest.mark.long
@@ -99,13 +100,13 @@ def test_schema_is_fresh_and_a_stale_one_fails(tmp_path: Path) -> None:
     (tmp_path / "schema.json").write_text("{}")
     stale = gateway("schema", str(tmp_path / "schema.json"), "--check")
     assert stale.returncode == 1
-    assert "is stale" in stale.stderr
+    assert "is out of date" in stale.stderr
     assert gateway("schema", str(tmp_path / "schema.json")).returncode == 0
     assert gateway("schema", str(tmp_path / "schema.json"), "--check").returncode == 0
-    for words in ((str(tmp_path / "nowhere" / "schema.json"),), (str(tmp_path), "--check")):
-        refused = gateway("schema", *words)
-        assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
-        assert refused.stderr.startswith(f"gateway: {words[0]}: ")
+    for args in ((str(tmp_path / "nowhere" / "schema.json"),), (str(tmp_path), "--check")):
+        failed = gateway("schema", *args)
+        assert (failed.returncode, failed.stderr.count("\n")) == (1, 1)
+        assert failed.stderr.startswith(f"gateway: {args[0]}: ")
 
 
 def test_version_and_help() -> None:

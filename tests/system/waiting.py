@@ -1,4 +1,4 @@
-"""A loop in a thread of its own, and looking at something until it is so."""
+"""An event loop in a background thread, and polling until a condition holds."""
 
 from __future__ import annotations
 
@@ -14,46 +14,46 @@ from tests.patience import Limit, patience
 
 ROOT: Final = Path(__file__).parents[2]
 LOOPBACK: Final = "127.0.0.1"
-READY_S: Final = 20.0  # a start
-STOP_S: Final = 5.0  # what the gateway promises for SIGTERM
-LOOK_S: Final = 0.01  # between two looks at something outside this process
-LOOK_MAX_S: Final = 0.05  # `until` looks less often the longer it waits: a look costs both processes
+READY_S: Final = 20.0  # timeout for startup
+STOP_S: Final = 5.0  # guaranteed shutdown time after SIGTERM
+LOOK_S: Final = 0.01  # initial interval for polling another process
+LOOK_MAX_S: Final = 0.05  # `until` backs off to this, as polling loads both processes
 T = TypeVar("T")
 
 
-def until(true: Callable[[], T], what: str | Callable[[], str], *, within_s: float = READY_S) -> T:
-    """The first truthy result of `true`, asked again until it comes; fails with `what` where it does not."""
+def until(true: Callable[[], T], description: str | Callable[[], str], *, within_s: float = READY_S) -> T:
+    """Poll `true` and return its first truthy result. On timeout, fail with `description`."""
     limit, pause_s = Limit(within_s), LOOK_S
     while True:
-        found = true()
-        if found:
-            return found
+        result = true()
+        if result:
+            return result
         if limit.passed():
-            missing = what if isinstance(what, str) else what()
+            missing = description if isinstance(description, str) else description()
             raise AssertionError(f"not within {within_s:g} s of an idle machine: {missing}")
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.1, LOOK_MAX_S)
 
 
 class Background:
-    """An event loop on a thread of its own, for servers that must answer while a test waits."""
+    """An event loop in its own thread, for servers that must respond while a test waits."""
 
     def __init__(self) -> None:
         self.loop: Final = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self.loop.run_forever, name="test servers", daemon=True)
-        self.at_end: Final[list[Callable[[], None]]] = []  # what lives on it and must be closed before it
+        self.at_end: Final[list[Callable[[], None]]] = []  # cleanups to run before the loop closes
         self._thread.start()
 
     def call(self, work: Coroutine[Any, Any, T], *, within_s: float = READY_S) -> T:
-        """The result of `work`, done there."""
+        """Run the coroutine on the background loop and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(patience(within_s))
 
     def launch(self, work: Coroutine[Any, Any, T]) -> Future[T]:
-        """`work`, done there without waiting."""
+        """Start the coroutine on the background loop without waiting for it."""
         return asyncio.run_coroutine_threadsafe(work, self.loop)
 
     def do(self, work: Callable[[], T]) -> T:
-        """The result of a plain call, made there."""
+        """Call a function on the background loop and return its result."""
 
         async def now() -> T:
             return work()
@@ -61,7 +61,7 @@ class Background:
         return self.call(now())
 
     def close(self) -> None:
-        """End everything on it."""
+        """Run the cleanups, cancel all tasks and stop the loop."""
         while self.at_end:
             self.at_end.pop()()
 
@@ -70,13 +70,10 @@ class Background:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            for _ in range(5):  # what was cut still closes its socket
+            for _ in range(5):  # let aborted transports close their sockets
                 await asyncio.sleep(0)
 
         self.call(cancel_all())
         self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join(patience(READY_S))
         self.loop.close()
-
-
-# The plant

@@ -1,4 +1,4 @@
-"""A wire between two processes that can be held, cut and frayed."""
+"""A TCP proxy between two processes that can stall, reset and truncate connections."""
 
 from __future__ import annotations
 
@@ -13,27 +13,28 @@ from tests.system.waiting import LOOPBACK, Background
 
 
 class Wire:
-    """A TCP path that can be cut, held and refused: connections to `port` go on to `target`.
+    """A fault-injecting TCP proxy that forwards connections from `port` to `target`.
 
-    `cut_after`: how many bytes a connection may carry before it is cut (both ways together), None for any.
+    `cut_after` returns how many bytes a connection may carry, in both directions together, before it is
+    reset, or None for no limit.
     """
 
     def __init__(self, background: Background, target: int) -> None:
-        self.port = free_port()  # nobody else's while it is stopped
+        self.port = free_port()  # stays reserved while the proxy is stopped
         self.cut_after: Callable[[], int | None] = lambda: None
         self.cuts = 0
         self.connections: Final[set[_Side]] = set()
         self.accepted = 0
         self.target = target
         self._background = background
-        self.is_held = False  # what the target says is kept back
-        self.is_swallowing = False  # nothing gets through, either way
-        self.delay_s = 0.0  # on everything, each way
+        self.is_held = False  # drop data from the target
+        self.is_swallowing = False  # drop data in both directions
+        self.delay_s = 0.0  # added to all data, in each direction
         self._server: asyncio.Server | None = None
         background.at_end.append(self.stop)
 
     def start(self) -> None:
-        """Listen, on the same port each time."""
+        """Start listening, always on the same port."""
 
         async def listen() -> None:
             self._server = await self._background.loop.create_server(
@@ -43,11 +44,11 @@ class Wire:
         self._background.call(listen())
 
     def hold(self) -> None:
-        """From now on nothing that the target says comes through; what we say does."""
+        """Drop all data from the target from now on. Data to the target still gets through."""
         self._background.do(lambda: setattr(self, "is_held", True))
 
     def release(self) -> None:
-        """Cut what was held and let the next connection through; not a word of what was held gets there."""
+        """Reset the held connections and let new ones through. Held data is never delivered."""
 
         def release() -> None:
             self._cut()
@@ -64,7 +65,7 @@ class Wire:
             side.cut()
 
     def stop(self) -> None:
-        """Refuse connections, and cut those there are."""
+        """Refuse new connections and reset the existing ones."""
 
         async def close() -> None:
             if self._server is not None:
@@ -77,7 +78,7 @@ class Wire:
 
 
 class _Side(asyncio.Protocol):
-    """One end of a connection through a wire."""
+    """One side of a proxied connection."""
 
     def __init__(self, wire: Wire, other: _Side | None) -> None:
         self._wire = wire
@@ -86,7 +87,7 @@ class _Side(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._early: list[bytes] = []
         self._late: Final[deque[bytes]] = deque()
-        self.left: int | None = None  # bytes until the cut, kept at the near end
+        self.left: int | None = None  # bytes until the reset; client side only
         self._connecting: asyncio.Task[Any] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -109,12 +110,12 @@ class _Side(asyncio.Protocol):
         except OSError:
             self.abort()
 
-    def adopt(self, far: _Side) -> None:
-        self._other = far
-        far.write(b"".join(self._early))
+    def adopt(self, target_side: _Side) -> None:
+        self._other = target_side
+        target_side.write(b"".join(self._early))
         self._early.clear()
         if self._transport is None:
-            far.abort()
+            target_side.abort()
 
     def data_received(self, data: bytes) -> None:
         near = self._other if self._is_far else self
@@ -122,7 +123,7 @@ class _Side(asyncio.Protocol):
         if self._wire.is_swallowing or (self._is_far and self._wire.is_held):
             return
         if near.left is not None:
-            if len(data) >= near.left:  # the first half of a packet goes out, then the path breaks
+            if len(data) >= near.left:  # forward part of the data, then reset
                 self._forward(data[: near.left])
                 self._wire.cuts += 1
                 near.cut()
@@ -165,9 +166,6 @@ class _Side(asyncio.Protocol):
 
 
 def seeded_cuts(seed: int, *, low: int, high: int) -> Callable[[], int]:
-    """Where each connection breaks, in bytes."""
+    """Return a seeded function that gives the number of bytes after which each connection is reset."""
     chance = random.Random(seed)
     return lambda: chance.randint(low, high)
-
-
-# Who listens

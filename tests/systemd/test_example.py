@@ -1,4 +1,4 @@
-"""The configuration that the package brings: harmless as it comes, and right once its example is taken."""
+"""The packaged configuration is valid and idle as shipped, and valid with its example uncommented."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ def said(folder: Path, text: str) -> str:
     return result.output
 
 
-def test_as_it_comes(tmp_path: Path) -> None:
-    assert "no errors: nothing to do yet" in said(tmp_path, TEXT)
+def test_shipped_configuration_is_valid_and_empty(tmp_path: Path) -> None:
+    assert "no errors: nothing is configured yet" in said(tmp_path, TEXT)
 
 
-def test_without_the_signs_in_front(tmp_path: Path) -> None:
+def test_uncommented_example_is_valid(tmp_path: Path) -> None:
     head, example = TEXT.split("\n# links:\n")
     text = f"{head}\nlinks:\n" + re.sub(r"(?m)^# ?", "", example)
     assert "no errors: 2 links, 2 devices" in said(tmp_path, text)
 
 
-def test_pages_that_the_package_names_are_in_it() -> None:
+def test_manual_pages_referenced_by_the_package_exist() -> None:
     texts = [TEXT, *(path.read_text() for path in (ROOT / "systemd").rglob("*") if path.is_file())]
     pages = {page for text in texts for page in re.findall(r"/usr/share/doc/edge-gateway/([\w/.-]+)", text)}
     assert {"docs/configuration.md", "docs/appliance.md"} <= pages

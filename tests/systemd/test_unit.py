@@ -1,4 +1,4 @@
-"""The unit file as systemd's own tools see it."""
+"""Tests of the unit files, partly with systemd's own tools."""
 
 from __future__ import annotations
 
@@ -27,28 +27,28 @@ def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def exposure(unit: Path) -> float:
-    found = analyze("security", "--offline=true", "--no-pager", str(unit))
-    level = re.search(r"Overall exposure level for \S+: ([0-9.]+)", found.stdout)
-    assert level is not None, found.stdout + found.stderr
+    result = analyze("security", "--offline=true", "--no-pager", str(unit))
+    level = re.search(r"Overall exposure level for \S+: ([0-9.]+)", result.stdout)
+    assert level is not None, result.stdout + result.stderr
     return float(level[1])
 
 
 def here(tmp_path: Path, text: str) -> Path:
-    """The unit with a program that is on this machine, under its own name."""
+    """Write a copy of the unit, under the same name, that starts a program which exists on this machine."""
     unit = tmp_path / UNIT.name
     unit.write_text(re.sub(r"/opt/edge-gateway/(bin|libexec)/\w+", f"{sys.executable} -m gateway", text))
     return unit
 
 
 @pytest.mark.interop
-def test_it_is_exposed_as_little_as_promised(tmp_path: Path) -> None:
+def test_exposure_level_is_within_the_limit(tmp_path: Path) -> None:
     assert exposure(UNIT) <= EXPOSURE_MAX
     weak = here(tmp_path, UNIT.read_text().replace("ProtectSystem=strict", "ProtectSystem=no"))
     assert exposure(weak) > EXPOSURE_MAX, "the figure does not follow what the file says"
 
 
 @pytest.mark.interop
-def test_systemd_finds_nothing_wrong_with_it(tmp_path: Path) -> None:
+def test_unit_passes_systemd_verify(tmp_path: Path) -> None:
     good = analyze("verify", "--man=no", str(here(tmp_path, UNIT.read_text())))
     assert (good.returncode, good.stdout, good.stderr) == (0, "", "")
     bad = analyze(
@@ -58,7 +58,7 @@ def test_systemd_finds_nothing_wrong_with_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.interop
-def test_systemd_finds_nothing_wrong_with_the_unit_of_can_interfaces(tmp_path: Path) -> None:
+def test_can_interface_unit_passes_systemd_verify(tmp_path: Path) -> None:
     unit = tmp_path / "edge-gateway-can@can0.service"
     unit.write_text((SYSTEMD / "edge-gateway-can@.service").read_text())
     good = analyze("verify", "--man=no", str(unit))
@@ -72,12 +72,12 @@ BESIDE = {"edge-gateway-console.service": CONSOLE_USER, "edge-gateway-storage.se
 
 @pytest.mark.interop
 @pytest.mark.parametrize("unit", BESIDE)
-def test_what_runs_beside_the_gateway_is_exposed_as_little(unit: str) -> None:
+def test_exposure_level_of_companion_services_is_within_the_limit(unit: str) -> None:
     assert exposure(SYSTEMD / unit) <= EXPOSURE_MAX
 
 
 @pytest.mark.parametrize("unit", BESIDE)
-def test_what_runs_beside_it_has_a_user_of_its_own_and_sees_no_password_or_value(unit: str) -> None:
+def test_companion_services_have_their_own_user_and_cannot_read_gateway_files(unit: str) -> None:
     text = (SYSTEMD / unit).read_text()
     assert f"\nUser={BESIDE[unit]}\n" in text
     assert f"\nUser={BESIDE[unit]}\n" not in UNIT.read_text()
@@ -86,19 +86,19 @@ def test_what_runs_beside_it_has_a_user_of_its_own_and_sees_no_password_or_value
     assert set(hidden[1].split()) == {"-/etc/edge-gateway", "-/var/lib/edge-gateway"}
 
 
-def test_the_gateway_may_change_its_configuration_and_not_the_passwords_of_root() -> None:
+def test_gateway_can_write_its_configuration_but_not_access_root_credentials() -> None:
     lines = UNIT.read_text().splitlines()
     assert "ReadWritePaths=/etc/edge-gateway" in lines
     assert "InaccessiblePaths=/etc/edge-gateway/credentials" in lines
 
 
-def test_a_can_interface_is_set_up_before_the_gateway_and_again_when_it_is_plugged_in() -> None:
+def test_can_interface_is_set_up_before_the_gateway_and_on_hotplug() -> None:
     text = (SYSTEMD / "edge-gateway-can@.service").read_text()
     assert "Before=edge-gateway.service\n" in text
-    assert text.count("sys-subsystem-net-devices-%i.device") == 3  # bound to it, after it, wanted by it
+    assert text.count("sys-subsystem-net-devices-%i.device") == 3  # BindsTo, After and WantedBy
 
 
-def test_what_the_gateway_needs_is_not_hardened_away() -> None:
+def test_hardening_leaves_the_access_that_the_gateway_needs() -> None:
     text = UNIT.read_text()
     families = re.search(r"^RestrictAddressFamilies=(.*)$", text, re.MULTILINE)
     assert families is not None
@@ -121,15 +121,19 @@ def test_the_units_of_the_fleet_are_hardened(name: str) -> None:
     assert exposure(SYSTEMD / f"edge-gateway-{name}.service") <= EXPOSURE_MAX
 
 
-def test_the_fleet_starts_where_its_files_are() -> None:
-    places = Locations()
-    starts = {"agent": places.settings, "fleet-server": places.server_settings, "installer": places.request}
+def test_fleet_path_units_watch_the_right_files() -> None:
+    locations = Locations()
+    starts = {
+        "agent": locations.settings,
+        "fleet-server": locations.server_settings,
+        "installer": locations.request,
+    }
     for name, file in starts.items():
         assert f"\nPathExists={file}\n" in (SYSTEMD / f"edge-gateway-{name}.path").read_text()
 
 
 def test_only_the_installer_enrolment_and_reset_may_write_releases() -> None:
     writes = re.compile(r"^ReadWritePaths=.*/opt/edge-gateway", re.MULTILINE)
-    found = sorted(unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text()))
-    assert found == [f"edge-gateway-{name}.service" for name in ("enrol", "installer", "reset")]
-    assert "\nPrivateNetwork=yes\n" in (SYSTEMD / found[1]).read_text()
+    writers = sorted(unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text()))
+    assert writers == [f"edge-gateway-{name}.service" for name in ("enrol", "installer", "reset")]
+    assert "\nPrivateNetwork=yes\n" in (SYSTEMD / writers[1]).read_text()

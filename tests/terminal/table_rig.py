@@ -48,14 +48,14 @@ def feed(
 
 @contextlib.contextmanager
 def served(source: FakeSource) -> Iterator[str]:
-    """An HTTP service on a free port for as long as the context lasts."""
+    """Run an HTTP service on a free port, and yield its URL."""
     ready, stop = threading.Event(), asyncio.Event()
-    found: dict[str, object] = {}
+    shared: dict[str, object] = {}
 
     async def main() -> None:
         server = http_server(source)
         await server.start()
-        found["url"], found["loop"] = "http://{}:{}".format(*server.address), asyncio.get_running_loop()
+        shared["url"], shared["loop"] = "http://{}:{}".format(*server.address), asyncio.get_running_loop()
         ready.set()
         await stop.wait()
         await server.close()
@@ -64,7 +64,7 @@ def served(source: FakeSource) -> Iterator[str]:
     thread.start()
     assert ready.wait(patience(10))
     try:
-        yield str(found["url"])
+        yield str(shared["url"])
     finally:
-        found["loop"].call_soon_threadsafe(stop.set)  # type: ignore[attr-defined]  # a loop
+        shared["loop"].call_soon_threadsafe(stop.set)  # type: ignore[attr-defined]  # a loop
         thread.join(patience(10))

@@ -1,4 +1,4 @@
-"""`gateway watch links`, `alarms` and `cluster`, as text."""
+"""Text output of `gateway watch links`, `alarms` and `cluster`."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def alarm(name: str, **fields: object) -> AlarmView:
 def with_links(*states: str) -> Status:
     status = plant_status()
     link = status.links[0]
-    device = DeviceStatus(name="oven", state="demoted", reason="no answer within 1 s", failures_total=7)
+    device = DeviceStatus(name="oven", state="demoted", reason="no response within 1 s", failures_total=7)
     links = [
         msgspec.structs.replace(
             link, name=f"line{number}", state=state, devices=(device,) if state != "up" else ()
@@ -52,31 +52,31 @@ def test_links_that_are_down_come_first_with_their_devices() -> None:
     lines = draw(view)
     assert "2 of 3 links up" in lines[0]
     assert [line.split()[0] for line in lines[3:7]] == ["line1", "oven", "line0", "line2"]
-    assert "no answer within 1 s" in lines[4]
+    assert "no response within 1 s" in lines[4]
 
 
-def test_what_does_not_fit_is_counted() -> None:
+def test_rows_that_do_not_fit_are_counted() -> None:
     view = PageView(glyphs=ASCII)
     view.update(links_page(with_links(*["up"] * 50)))
     lines = draw(view, height=12)
-    shown = sum(line.startswith("line") for line in lines)
+    visible = sum(line.startswith("line") for line in lines)
     assert len(lines) <= 12
-    assert f"... {50 + len(plant_status().servers) - shown} more" in lines[-1]
+    assert f"... {50 + len(plant_status().servers) - visible} more" in lines[-1]
 
 
-def test_alarms_that_somebody_silenced_come_last() -> None:
+def test_silenced_alarms_come_last() -> None:
     shelved = alarm("tank/level:high", state="shelved", priority="urgent")
-    heard = alarm("oven/sp:high", value=151.25, unit="°C", text="too hot")
+    audible = alarm("oven/sp:high", value=151.25, unit="°C", text="too hot")
     view = PageView()
-    view.update(alarms_page(plant_status(), AlarmList(alarms=(shelved, heard))))
+    view.update(alarms_page(plant_status(), AlarmList(alarms=(shelved, audible))))
     lines = draw(view)
-    assert "1 alarm, 1 not acknowledged, 1 silenced" in lines[0]
+    assert "1 alarm, 1 unacknowledged, 1 silenced" in lines[0]
     assert "oven/sp:high" in lines[3]
     assert "151.25 °C" in lines[3]
     assert "tank/level:high" in lines[4]
 
 
-def test_a_member_that_is_away_comes_first() -> None:
+def test_unreachable_member_comes_first() -> None:
     members = (
         MemberView(number=1, address="10.0.0.1:8443", role="voter", is_connected=True),
         MemberView(number=2, address="10.0.0.2:8443", role="voter", is_connected=False, trouble="refused"),
@@ -86,21 +86,21 @@ def test_a_member_that_is_away_comes_first() -> None:
     view.update(cluster_page(msgspec.structs.replace(plant_status(), cluster=cluster)))
     lines = draw(view)
     assert "member 1 leads, none may fail" in lines[0]
-    assert lines[3].split() == ["2", "not", "reached", "voter", "10.0.0.2:8443", "refused"]
+    assert lines[3].split() == ["2", "unreachable", "voter", "10.0.0.2:8443", "refused"]
     view.update(cluster_page(plant_status()))
-    assert "in no cluster" in draw(view)[-1]
+    assert "not in a cluster" in draw(view)[-1]
 
 
-def test_nothing_looks_fresh_once_the_gateway_is_silent() -> None:
+def test_page_is_marked_stale_when_the_gateway_stops_responding() -> None:
     now = [100.0]
     view = PageView(now=lambda: now[0])
     view.update(links_page(with_links("up")))
     now[0] = 112.0
     view.lose("refused")
-    assert draw(view)[0] == "NO ANSWER for 12 s: refused"
+    assert draw(view)[0] == "NO RESPONSE for 12 s: refused"
 
 
-def test_a_log_gets_a_page_only_when_it_is_another() -> None:
+def test_plain_output_repeats_a_page_only_when_it_changes() -> None:
     view = PageView()
     page = links_page(with_links("up"))
     view.update(page)
@@ -111,7 +111,11 @@ def test_a_log_gets_a_page_only_when_it_is_another() -> None:
 
 def test_pages_of_a_gateway_without_alarms_and_cluster() -> None:
     with served(FakeSource()) as url:
-        for page, expected in (("links", "links up"), ("alarms", "no alarms"), ("cluster", "in no cluster")):
+        for page, expected in (
+            ("links", "links up"),
+            ("alarms", "no alarms"),
+            ("cluster", "not in a cluster"),
+        ):
             console = Console(file=io.StringIO(), width=100)
             assert watch(url, page=page, console=console, for_s=0.01) == 0
             assert expected in console.file.getvalue()

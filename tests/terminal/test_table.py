@@ -1,4 +1,4 @@
-"""The live table at fixed sizes, as text."""
+"""Text output of the live table at fixed terminal sizes."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ PICTURE_80_BY_26 = """\
  notice  tank: ir:1..2 answers illegal data address"""
 
 
-def test_the_whole_picture() -> None:
+def test_full_table_matches_the_snapshot() -> None:
     assert lines_of(draw(fed(), height=26)) == PICTURE_80_BY_26.split("\n")
 
 
@@ -69,18 +69,18 @@ SIZES = list(itertools.product([20, 40, 80, 120, 200], [5, 10, 24, 40]))
 
 @pytest.mark.parametrize(("width", "height"), SIZES)
 @pytest.mark.parametrize("copies", [0, 1, 20])
-def test_it_fits_any_terminal(width: int, height: int, copies: int) -> None:
+def test_table_fits_any_terminal(width: int, height: int, copies: int) -> None:
     points = [
-        msgspec.structs.replace(one, name=f"{one.name}{copy}")
+        msgspec.structs.replace(original, name=f"{original.name}{copy}")
         for copy in range(copies)
-        for one in plant_points()
+        for original in plant_points()
     ]
     view = fed(points)
     for event in range(5):
         view.note(f"event {event} " + "x" * 200)
     lines = lines_of(draw(view, width=width, height=height))
     assert max(len(line) for line in lines) <= width
-    if height >= 10:  # below that a table is not what one needs; the screen crops
+    if height >= 10:  # a smaller screen just crops the table
         assert len(lines) <= height
 
 
@@ -93,7 +93,7 @@ def test_rows_that_do_not_fit_are_counted_and_those_not_good_are_shown() -> None
     assert "of them not good" in draw(fed(points), height=24)
 
 
-def test_a_wide_terminal_takes_two_columns_before_it_hides_rows() -> None:
+def test_wide_terminal_uses_two_columns_before_hiding_rows() -> None:
     points = [point(f"pump-{index:02}/speed", float(index), unit="rpm") for index in range(28)]
     text = draw(fed(points), width=120, height=24)
     assert "more" not in text
@@ -101,7 +101,7 @@ def test_a_wide_terminal_takes_two_columns_before_it_hides_rows() -> None:
     assert any("pump-27/speed" in line and "pump-1" in line for line in lines_of(text))
 
 
-def test_what_changed_is_marked_for_a_moment_even_without_colour() -> None:
+def test_changed_values_are_marked_briefly_even_without_colour() -> None:
     view = fed([point("a/x", 1.5), point("a/y", True), point("a/z", 3, text="on hold"), point("a/s", 7)])
     assert not set("▲▼◆") & set(draw(view))
     after = [point("a/x", 1.4), point("a/y", False), point("a/z", 4, text="go"), point("a/s", 7)]
@@ -115,7 +115,7 @@ def test_what_changed_is_marked_for_a_moment_even_without_colour() -> None:
     assert not set("▲▼◆") & set(draw(view))
 
 
-def test_a_bad_value_is_a_dash_in_red_with_its_reason_and_never_the_old_value() -> None:
+def test_bad_value_is_a_red_dash_with_its_reason_and_never_the_old_value() -> None:
     view = fed([point("a/x", 77.7)])
     feed(view, [point("a/x", 77.7, quality="bad/comm-lost")], now_ns=SECOND_NS)
     text = draw(view)
@@ -126,7 +126,7 @@ def test_a_bad_value_is_a_dash_in_red_with_its_reason_and_never_the_old_value() 
     assert "\x1b[31m—" in coloured
 
 
-def test_decimals_do_not_jump_and_hide_the_noise_of_float32() -> None:
+def test_decimal_places_are_stable_and_hide_float32_noise() -> None:
     view = fed([point("a/x", 1.5820000171661377), point("a/y", 230.8699951171875), point("a/z", 65.0)])
     feed(view, [point("a/x", 1.5), point("a/y", 231.0), point("a/z", 65.25)], now_ns=SECOND_NS)
     text = draw(view)
@@ -135,23 +135,23 @@ def test_decimals_do_not_jump_and_hide_the_noise_of_float32() -> None:
     assert "65.25" in text
 
 
-def test_decimal_points_stand_in_one_column() -> None:
+def test_decimal_points_are_aligned() -> None:
     lines = [line for line in lines_of(draw(fed(), height=40)) if "/" in line and " good " in line]
     columns = {line.index(".", 18) for line in lines if line[18:30].count(".") == 1}
     assert len(columns) == 1
 
 
-def test_a_gateway_that_does_not_answer_makes_nothing_look_fresh() -> None:
+def test_values_are_marked_stale_when_the_gateway_stops_responding() -> None:
     view = fed()
     view.lose("http://127.0.0.1:8080/v1/points: Connection refused", now_ns=30 * SECOND_NS)
     text = draw(view, height=26)
-    assert "NO ANSWER for 30 s" in text
+    assert "NO RESPONSE for 30 s" in text
     assert " good " not in text.split("\n", 1)[1]
-    assert "no answer" in text
+    assert "no response" in text
     assert "30 s" in next(line for line in text.split("\n") if "boiler/burner" in line)
 
 
-def test_links_that_are_down_stand_out_and_come_first_when_there_is_no_room() -> None:
+def test_links_that_are_down_come_first_when_space_is_short() -> None:
     links = tuple(
         LinkStatus(name=f"plc{index}", driver="modbus", peer=f"10.0.0.{index}:502", state="up")
         for index in range(30)
@@ -163,16 +163,16 @@ def test_links_that_are_down_stand_out_and_come_first_when_there_is_no_room() ->
             peer="10.0.0.99:502",
             state="down",
             reason="connection refused",
-            devices=(DeviceStatus(name="p1", state="demoted", reason="no answer 3 times"),),
+            devices=(DeviceStatus(name="p1", state="demoted", reason="no response 3 times"),),
         ),
     )
     text = draw(fed(status=plant_status(links=links)), width=100)
     assert "dead down 10.0.0.99:502  connection refused" in text
-    assert "p1 demoted no answer 3 times" in text
+    assert "p1 demoted no response 3 times" in text
     assert "more links and uplinks" in text
 
 
-def test_an_uplink_that_is_down_shows_its_backlog_and_since_when() -> None:
+def test_uplink_that_is_down_shows_its_backlog_and_its_age() -> None:
     uplink = UplinkStatus(
         name="cloud",
         kind="mqtt",
@@ -187,7 +187,7 @@ def test_an_uplink_that_is_down_shows_its_backlog_and_since_when() -> None:
     assert "cloud connecting broker:8883  host unreachable  backlog 12.3 k since 2.0 h  2 quarantined" in text
 
 
-def test_a_server_shows_who_asks_and_why_it_is_down() -> None:
+def test_server_shows_its_clients_or_why_it_is_down() -> None:
     up = ServerStatus(
         name="hmi", driver="modbus", address="0.0.0.0:502", state="up", points=12, connections=3,
         connections_limit=64, requests_total=7, exceptions_total={"2": 4, "11": 1}, refused_total=2,
@@ -197,28 +197,28 @@ def test_a_server_shows_who_asks_and_why_it_is_down() -> None:
     )
     text = draw(fed(status=plant_status(servers=(up, down))), width=120)
     expected = (
-        "hmi up 0.0.0.0:502  clients 3/64  12 points  7 requests  5 refused requests  2 refused clients"
+        "hmi up 0.0.0.0:502  clients 3/64  12 points  7 requests  5 rejected requests  2 rejected clients"
     )
     assert expected in text
     assert "bus down /dev/ttyS9  no such port  0 points  0 requests" in text
 
 
-def test_a_bridge_shows_which_target_does_not_have_its_value() -> None:
-    fine = BridgeStatus(
+def test_bridge_shows_which_target_is_failing() -> None:
+    healthy = BridgeStatus(
         name="a/x → b/x", targets=1, states={"sent": 1}, commands_total={"sent": 3, "verified": 2}
     )
-    wrong = BridgeStatus(
-        name="a-*/x → c-*/x", targets=2, states={"sent": 1, "waiting": 1}, trouble="c-2/x: no answer"
+    failing = BridgeStatus(
+        name="a-*/x → c-*/x", targets=2, states={"sent": 1, "waiting": 1}, trouble="c-2/x: no response"
     )
-    text = draw(fed(status=plant_status(bridges=(fine, wrong))), width=120)
+    text = draw(fed(status=plant_status(bridges=(healthy, failing))), width=120)
     assert "a/x → b/x up 1 target  5 written" in text
-    assert "a-*/x → c-*/x down 2 targets  c-2/x: no answer  0 written" in text
+    assert "a-*/x → c-*/x down 2 targets  c-2/x: no response  0 written" in text
 
 
-def test_a_cluster_shows_who_leads_and_whether_anybody_may_fail() -> None:
+def test_cluster_shows_its_leader_and_failure_tolerance() -> None:
     member = MemberView(number=1, address="10.0.0.1:7400", role="voter", is_connected=True)
     away = msgspec.structs.replace(member, number=2, is_connected=False)
-    fine = ClusterView(
+    healthy = ClusterView(
         name="north",
         member=1,
         state="leader",
@@ -227,34 +227,34 @@ def test_a_cluster_shows_who_leads_and_whether_anybody_may_fail() -> None:
         survives=1,
         members=(member, away, member),
     )
-    text = draw(fed(status=plant_status(cluster=fine)), width=120)
-    assert "north up 2 of 3 members reached  member 1 leads  1200 keys" in text
+    text = draw(fed(status=plant_status(cluster=healthy)), width=120)
+    assert "north up 2 of 3 members reachable  member 1 leads  1200 keys" in text
     assert "no member may fail" not in text
-    lost = msgspec.structs.replace(fine, leader=None, state="trial", survives=0)
+    lost = msgspec.structs.replace(healthy, leader=None, state="trial", survives=0)
     text = draw(fed(status=plant_status(cluster=lost)), width=120)
-    assert "north down 2 of 3 members reached  nobody leads  no member may fail" in text
+    assert "north down 2 of 3 members reachable  no leader  no member may fail" in text
 
 
-def test_what_people_hold_is_named() -> None:
-    held = tuple(
+def test_operator_interventions_are_shown() -> None:
+    interventions = tuple(
         InterventionView(
             tag=f"boiler/{tag}", kind="substituted", value=81.5, by="anna", why="probe is out", since="12:00"
         )
         for tag in ("level", "temp")
     )
-    view = fed(status=msgspec.structs.replace(plant_status(), interventions=held))
-    shown = draw(view, width=130)
-    assert " held    boiler/temp substituted as 81.5 by anna since 12:00: probe is out  and 1 more" in shown
-    said = "  held: boiler/level substituted as 81.5 by anna since 12:00: probe is out"
-    assert said in view.plain_lines(limit=3)
-    assert said not in view.plain_lines(limit=3)
+    view = fed(status=msgspec.structs.replace(plant_status(), interventions=interventions))
+    text = draw(view, width=130)
+    assert " held    boiler/temp substituted as 81.5 by anna since 12:00: probe is out  and 1 more" in text
+    expected = "  held: boiler/level substituted as 81.5 by anna since 12:00: probe is out"
+    assert expected in view.plain_lines(limit=3)
+    assert expected not in view.plain_lines(limit=3)
     assert " held " not in draw(fed())
 
 
-def test_alarms_that_wait_for_somebody_are_counted() -> None:
+def test_unacknowledged_alarms_are_counted() -> None:
     for counts in ({"active": 2, "unacknowledged": 1}, AlarmCounts(active=2, unacknowledged=1)):
         view = fed(status=msgspec.structs.replace(plant_status(), services={"alarms": counts}))
-        assert " alarms  2 active, 1 not acknowledged: gateway alarms" in draw(view)
+        assert " alarms  2 active, 1 unacknowledged: gateway alarms" in draw(view)
     quiet = fed(status=msgspec.structs.replace(plant_status(), services={"alarms": {"active": 0}}))
     assert " alarms " not in draw(quiet)
 
@@ -270,7 +270,7 @@ def test_events_with_a_key_replace_each_other() -> None:
     assert "verified" in text
 
 
-def test_plain_lines_say_what_is_new_and_nothing_twice() -> None:
+def test_plain_lines_show_each_change_once() -> None:
     view = fed(
         [point("a/x", 1.5, unit="bar", changed=1), point("a/y", None, quality="bad/comm-lost", changed=1)]
     )
@@ -283,22 +283,22 @@ def test_plain_lines_say_what_is_new_and_nothing_twice() -> None:
     assert view.plain_lines(limit=2)[-1] == "  … 3 more changed"
 
 
-def test_plain_lines_say_once_why_a_link_is_down() -> None:
+def test_plain_lines_show_once_why_a_link_is_down() -> None:
     link = LinkStatus(name="plc", driver="modbus", peer="a:502", state="down", reason="connection refused")
     view = fed([], plant_status(links=(link,)))
     assert view.plain_lines(limit=10)[1:] == ["  plc: connection refused"]
     assert len(view.plain_lines(limit=10)) == 1
 
 
-def test_before_the_first_answer_it_says_that_it_waits() -> None:
+def test_table_shows_waiting_before_the_first_response() -> None:
     assert "waiting" in draw(TableView())
 
 
-def test_no_points_is_said() -> None:
+def test_empty_point_list_is_reported() -> None:
     assert "no points are configured" in draw(fed([]))
 
 
-def test_a_terminal_without_unicode_gets_plain_signs() -> None:
+def test_terminal_without_unicode_gets_ascii_glyphs() -> None:
     console = Console(file=io.TextIOWrapper(io.BytesIO(), encoding="ascii"))
     assert glyphs_for(console) is ASCII
     view = TableView(glyphs=ASCII)
@@ -324,11 +324,12 @@ def test_a_terminal_without_unicode_gets_plain_signs() -> None:
         (size, 5 * 10**12, "5.0 TB"),
     ],
 )
-def test_numbers_for_people(function, argument, text) -> None:  # type: ignore[no-untyped-def]  # parametrized
+# parametrized
+def test_human_readable_numbers(function, argument, text) -> None:  # type: ignore[no-untyped-def]
     assert function(argument) == text
 
 
-def test_what_tags_are_is_shown_where_there_is_room() -> None:
-    said = [msgspec.structs.replace(plant_points()[0], description="Opening of the burner's valve")]
-    assert "Opening of the burner's valve" in draw(fed(said), width=100)
-    assert "Opening" not in draw(fed(said), width=60)
+def test_descriptions_are_shown_if_they_fit() -> None:
+    points = [msgspec.structs.replace(plant_points()[0], description="Opening of the burner's valve")]
+    assert "Opening of the burner's valve" in draw(fed(points), width=100)
+    assert "Opening" not in draw(fed(points), width=60)

@@ -1,4 +1,4 @@
-"""Texts of devices do not steer the terminal of whoever looks at them."""
+"""Text from devices cannot inject escape sequences into the terminal."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EVIL = "EM-3\x1b[31mALARM\x1b]0;title\x07\x9b2J\r"
 SEEN = "EM-3[31mALARM]0;title2J"
 
 
-def test_only_the_console_itself_gives_orders() -> None:
+def test_console_strips_control_characters_but_keeps_its_own_styles() -> None:
     out = io.StringIO()
     console = Console(file=out, force_terminal=True, color_system="standard", width=60)
     table = Table(box=None, show_header=False)
@@ -27,6 +27,6 @@ def test_only_the_console_itself_gives_orders() -> None:
     assert second == SEEN
 
 
-def test_plain_lines_too(capsys: pytest.CaptureFixture[str]) -> None:
+def test_echo_strips_control_characters(capsys: pytest.CaptureFixture[str]) -> None:
     echo(f"found {EVIL}")
     assert capsys.readouterr().out == f"found {SEEN}\n"

@@ -1,4 +1,4 @@
-"""`gateway watch` against a real HTTP service in a thread of its own loop."""
+"""`gateway watch` against a real HTTP service that runs in a background thread."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.patience import patience
 from tests.terminal.table_rig import served
 
 
-def test_it_reads_points_status_and_health_over_one_connection() -> None:
+def test_client_reads_points_status_and_health_over_one_connection() -> None:
     source = FakeSource()
     source.is_ok = False
     with served(source) as url:
@@ -34,38 +34,38 @@ def test_it_reads_points_status_and_health_over_one_connection() -> None:
     assert source.asked_since == [0, 5]
 
 
-def test_nothing_listens_and_the_message_says_what_to_do() -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        url = f"http://127.0.0.1:{taken.getsockname()[1]}"
-        with pytest.raises(LinkError, match=r"no gateway answers.*refused.*gateway run DIR") as error:
+def test_refused_connection_is_reported_with_advice() -> None:
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{reserved.getsockname()[1]}"
+        with pytest.raises(LinkError, match=r"no gateway is responding.*refused.*gateway run DIR") as error:
             watch(url)
     assert url in str(error.value)
 
 
-def test_something_else_listens() -> None:
+def test_server_that_is_not_a_gateway_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(
             target=_answer_once, args=(server, b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi")
         )
         thread.start()
-        with pytest.raises(NotAGateway, match="not that of a gateway"):
+        with pytest.raises(NotAGateway, match="not from a gateway"):
             watch(f"http://127.0.0.1:{server.getsockname()[1]}")
         thread.join(patience(5))
 
 
-def _answer_once(server: socket.socket, answer: bytes) -> None:
+def _answer_once(server: socket.socket, response: bytes) -> None:
     connection, _ = server.accept()
     with connection:
         connection.recv(4096)
-        connection.sendall(answer)
+        connection.sendall(response)
 
 
 @pytest.mark.parametrize(
     "url",
     ["ftp://127.0.0.1", "https://127.0.0.1:1", "http://", "///x", "127.0.0.1:99999", "h:x", "http://[1"],
 )
-def test_an_address_that_is_none_is_said(url: str) -> None:
+def test_invalid_address_is_rejected(url: str) -> None:
     with pytest.raises(NotAGateway, match="expected an address such as"):
         GatewayClient(url)
 
@@ -74,7 +74,7 @@ def test_a_bare_host_and_port_is_an_address() -> None:
     assert GatewayClient("127.0.0.1:8080").url == "http://127.0.0.1:8080"
 
 
-def test_without_a_terminal_it_prints_plain_lines() -> None:
+def test_watch_prints_plain_lines_without_a_terminal() -> None:
     source = FakeSource()
     source.point_list = [point("a/x", 1.5, unit="bar", changed=1)]
     console = Console(file=io.StringIO(), width=80)
@@ -85,7 +85,7 @@ def test_without_a_terminal_it_prints_plain_lines() -> None:
     assert "\x1b" not in text
 
 
-def test_on_a_terminal_it_leaves_the_screen_as_it_was(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_restores_the_terminal_on_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm-256color")
     console = Console(file=io.StringIO(), width=80, height=24, force_terminal=True)
 
@@ -101,7 +101,7 @@ def test_on_a_terminal_it_leaves_the_screen_as_it_was(monkeypatch: pytest.Monkey
     assert "\x1b[?25h" in text, "the cursor is there again"
 
 
-def test_a_gateway_that_goes_away_is_shown_and_found_again() -> None:
+def test_lost_gateway_is_shown_in_the_view() -> None:
     source, view = FakeSource(), TableView()
     with served(source) as url:
         client = GatewayClient(url)
@@ -111,7 +111,7 @@ def test_a_gateway_that_goes_away_is_shown_and_found_again() -> None:
     client.close()
 
 
-def test_sigterm_is_an_interrupt_and_the_old_handler_comes_back() -> None:
+def test_sigterm_raises_an_interrupt_and_the_old_handler_is_restored() -> None:
     before = signal.getsignal(signal.SIGTERM)
     with pytest.raises(KeyboardInterrupt), interrupted_by_sigterm():
         signal.raise_signal(signal.SIGTERM)

@@ -21,11 +21,11 @@ from tests.torture.kills import BROKER, Campaign
 from tests.torture.plant_soak import soak_plant
 from tests.torture.soak import Soaked, soak
 
-LONG_FORM_KILLS = 100  # from here on each kind of moment must have been struck
+LONG_FORM_KILLS = 100  # from this many kills on, every kill point must be hit
 
 
 def kills(count: int, *, seed: int, for_s: float | None, keep: bool) -> int:
-    """The kill campaign; its last line is the result. 1: something was lost or not true."""
+    """Run the kill campaign and print its result as the last line. Return 1 if data was lost or wrong."""
     folder = Path(tempfile.mkdtemp(prefix="gateway-torture-"))
     background = Background()
     is_good = False
@@ -36,8 +36,8 @@ def kills(count: int, *, seed: int, for_s: float | None, keep: bool) -> int:
             report = campaign.run(kills=count, until_s=until_s, say=True)
         missed = [point.value for point in report.empty_points] if report.kills >= LONG_FORM_KILLS else []
         is_good = not (report.lost or report.faults or missed)
-        for fault in report.faults:
-            print(f"torture: {fault}", file=sys.stderr)
+        for error in report.faults:
+            print(f"torture: {error}", file=sys.stderr)
         for point in missed:
             print(f"torture: no kill struck {point}: run it longer", file=sys.stderr)
         print(report.line())
@@ -51,38 +51,38 @@ def kills(count: int, *, seed: int, for_s: float | None, keep: bool) -> int:
 
 
 def soaks(campaign: Callable[..., Soaked], length: float, *, seed: int) -> int:
-    """Months or days in virtual time; 1: something grew or was lost."""
+    """Run a soak of months or days in virtual time. Return 1 if resources grew or data was lost."""
     soaked = campaign(
         length, seed=seed, say=lambda line: print(f"torture: {line}", file=sys.stderr, flush=True)
     )
-    for fault in soaked.faults:
-        print(f"torture: {fault}", file=sys.stderr)
+    for error in soaked.faults:
+        print(f"torture: {error}", file=sys.stderr)
     print(soaked.line())
     return 1 if soaked.faults else 0
 
 
 def fuzz(examples: int, *, only: str) -> int:
-    """Every property of the tests with so many examples; pytest's code."""
+    """Run every property test with `examples` examples, and return pytest's exit code."""
     command = [sys.executable, "-m", "pytest", "-q", "--fuzz", str(examples), "--timeout", "0", "-k", only]
     return subprocess.run([*command, "tests"], cwd=ROOT, check=False).returncode
 
 
 def boards(count: int, *, seed: int) -> int:
-    """So many damaged messages to the agent of boards, and answers to their client.
+    """Send `count` corrupted messages to the board agent, and as many corrupted responses to its client.
 
-    1: one of them did harm.
+    Return 1 if any of them caused a failure.
     """
     try:
         print(f"boards: {damaged_messages(count, seed=seed)}, seed {seed}", flush=True)
         print(f"client: {damaged_answers(count, seed=seed)} of {count} answers understood, seed {seed}")
-    except AssertionError as fault:
-        print(f"torture: seed {seed}: {fault}", file=sys.stderr)
+    except AssertionError as error:
+        print(f"torture: seed {seed}: {error}", file=sys.stderr)
         return 1
     return 0
 
 
 def main() -> int:
-    """One campaign after the other, as asked."""
+    """Run the requested campaigns in turn."""
     parser = argparse.ArgumentParser(prog="script/torture", description=__doc__)
     parser.add_argument("--kills", type=int, metavar="N", help="kill the gateway under load so many times")
     parser.add_argument("--soak", type=float, metavar="MONTHS", help="run so long in virtual time")

@@ -1,4 +1,4 @@
-"""The subscriber that decides: what came, whether it is true, in order, whole, and what came twice."""
+"""The verifying subscriber: it checks messages for correctness, order, completeness and duplicates."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from examples.deduplicate import Deduplicator
 from tests.system.listeners import Heard, PahoListener
 from tests.system.plant import VALUES, Plant, wrong_values
 
-FAULTS_KEPT: Final = 20  # said in words; all are counted
+FAULTS_KEPT: Final = 20  # errors whose text is kept; all are counted
 GATEWAY: Final = "gw"
 VALUE_TOPIC: Final = "plant/"
 STATUS_TOPIC: Final = f"gateway/{GATEWAY}/status"
 
 
 class Judge(PahoListener):
-    """paho-mqtt with a session that the broker keeps. Each message is judged when it comes, none is kept.
+    """A paho-mqtt subscriber with a persistent session. It checks each message on arrival and stores none.
 
-    Duplicates are found by the deduplicator that receivers are given, and by a plain table beside it.
+    Duplicates are detected both by the example deduplicator and by a simple reference table.
     """
 
     def __init__(self, port: int, plant: Plant) -> None:
         self._plant = plant
         self.known: Final = Deduplicator(one_message=True)
-        self.delivered = 0  # records, each once
+        self.delivered = 0  # unique records
         self.duplicates = 0
-        self.bad = 0  # records that say that nothing could be read
+        self.bad = 0  # records with bad quality
         self.faults: Final[Counter[str]] = Counter()
         self.said: Final[list[str]] = []
         self._contents: dict[tuple[int, int], int] = {}  # (epoch, seq) → checksum of topic and payload
@@ -50,52 +50,56 @@ class Judge(PahoListener):
         else:
             self.heard.append(Heard(message.topic, message.payload, message.retain))
 
-    def _fault(self, kind: str, said: str) -> None:
+    def _fault(self, kind: str, detail: str) -> None:
         self.faults[kind] += 1
         if len(self.said) < FAULTS_KEPT:
-            self.said.append(f"{kind}: {said}")
+            self.said.append(f"{kind}: {detail}")
 
     def _value(self, topic: str, payload: bytes) -> None:
-        said = msgspec.json.decode(payload)
-        place = (said["e"], said["n"])
-        is_own_time = said["ts"] == "gateway"  # else it may be dated better when it comes again
-        content = crc32(msgspec.json.encode([topic, said["v"], said.get("q"), is_own_time and said["t"]]))
-        before = self._contents.get(place)
-        self._contents.setdefault(place, content)
-        is_new = self.known.accept(GATEWAY, topic, *place, said.get("p", 0))
+        record = msgspec.json.decode(payload)
+        position = (record["e"], record["n"])
+        is_own_time = record["ts"] == "gateway"  # otherwise a resend may have a corrected time
+        content = crc32(
+            msgspec.json.encode([topic, record["v"], record.get("q"), is_own_time and record["t"]])
+        )
+        before = self._contents.get(position)
+        self._contents.setdefault(position, content)
+        is_new = self.known.accept(GATEWAY, topic, *position, record.get("p", 0))
         if is_new is not (before is None):
-            self._fault("deduplicator", f"{topic} {place} taken for {'new' if is_new else 'known'}")
+            self._fault("deduplicator", f"{topic} {position} taken for {'new' if is_new else 'known'}")
         if not is_new:
             self.duplicates += 1
             if before != content:
-                self._fault("content", f"{topic} {place} came twice and says different things")
+                self._fault("content", f"{topic} {position} came twice and says different things")
             return
         self.delivered += 1
-        if place < self._newest.get(topic, (0, 0)):
-            self._fault("order", f"{topic}: {place} came first after {self._newest[topic]}")
-        self._newest[topic] = max(place, self._newest.get(topic, (0, 0)))
-        self._check(topic.removeprefix(VALUE_TOPIC), said)
+        if position < self._newest.get(topic, (0, 0)):
+            self._fault("order", f"{topic}: {position} came first after {self._newest[topic]}")
+        self._newest[topic] = max(position, self._newest.get(topic, (0, 0)))
+        self._check(topic.removeprefix(VALUE_TOPIC), record)
 
-    def _check(self, device: str, said: dict[str, dict[str, int]]) -> None:
-        values = said["v"]
-        if "q" in said:
+    def _check(self, device: str, record: dict[str, dict[str, int]]) -> None:
+        values = record["v"]
+        if "q" in record:
             self.bad += 1
-            if set(said["q"]) != set(values) or any(value is not None for value in values.values()):
-                self._fault("quality", f"{device}: {said}")
+            if set(record["q"]) != set(values) or any(value is not None for value in values.values()):
+                self._fault("quality", f"{device}: {record}")
             return
         unit = int(device[1:])
         served = self._plant.counts[unit]
-        found = wrong_values(device, values, unit=unit, served=served) if len(values) == VALUES + 1 else "few"
-        if found:
-            self._fault("value", f"{found}: {said}")
+        mismatch = (
+            wrong_values(device, values, unit=unit, served=served) if len(values) == VALUES + 1 else "few"
+        )
+        if mismatch:
+            self._fault("value", f"{mismatch}: {record}")
 
-    def _status(self, said: dict[str, object], *, is_retained: bool) -> None:
-        self.known.status(GATEWAY, said, is_retained=is_retained)
+    def _status(self, status: dict[str, object], *, is_retained: bool) -> None:
+        self.known.status(GATEWAY, status, is_retained=is_retained)
         lost = [gap for gap in self.known.gaps(GATEWAY) if gap.is_final]
         if lost:
-            self._fault("delivered", f"the status says {said.get('delivered')}, and missing is {lost[:3]}")
+            self._fault("delivered", f"the status says {status.get('delivered')}, and missing is {lost[:3]}")
 
-    def missing(self, places: AbstractSet[tuple[int, int]]) -> list[tuple[int, int]]:
-        """Those that never came, by the plain table."""
+    def missing(self, positions: AbstractSet[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Return the positions that never arrived, according to the reference table."""
         with self._lock:
-            return sorted(places - self._contents.keys())
+            return sorted(positions - self._contents.keys())

@@ -1,8 +1,9 @@
-"""Kills the real gateway under load, over and over, and proves at a real subscriber that nothing is lost.
+"""Kill the real gateway repeatedly under load, and verify at a real subscriber that nothing is lost.
 
-A plant whose every register can be checked, the shipped gateway, a wire that is cut and held, a mosquitto
-that is restarted and killed, and a judge behind it. After each SIGKILL the marks say where it struck, and in
-half of the cases what was written and not synced is torn off or spoilt, as a power cut would.
+The setup has a plant whose every register can be checked, the shipped gateway, a proxy that resets and stalls
+connections, a Mosquitto that is restarted and killed, and a verifying subscriber. After each SIGKILL the
+marks show where it hit. In half of the cases, unsynced data is then truncated or corrupted, as by a power
+cut.
 """
 
 from __future__ import annotations
@@ -33,29 +34,29 @@ from tests.torture.judge import GATEWAY, Judge
 from tests.torture.marks import Mark, Marks
 
 DEVICES: Final = 12
-SEGMENT_BYTES: Final = 32 << 10  # some rotations in each second
+SEGMENT_BYTES: Final = 32 << 10  # several rotations per second
 LANE: Final = Priority.NORMAL
-AIM_S: Final = 3.0  # how long an aim waits for its moment
-DRAIN_S: Final = 120.0  # at the end: for the backlog to go
-# The broker keeps the judge's session over a restart, and never drops for a judge that is behind.
+AIM_S: Final = 3.0  # how long a targeted kill waits for its kill point
+DRAIN_S: Final = 120.0  # timeout for draining the backlog at the end
+# The broker keeps the subscriber's session across restarts, and drops nothing if the subscriber lags.
 BROKER: Final = "persistence true\nautosave_interval 3600\nmax_inflight_messages 200"
 
 
 class Point(enum.Enum):
-    """Where a kill struck, by the marks. Each kill counts once, at the first of these that is true."""
+    """The point at which a kill hit, according to the marks. Each kill counts for the first that applies."""
 
-    STARTING = "while starting"  # nothing of this run was written yet
+    STARTING = "while starting"  # this run has not written anything yet
     ROTATION = "in rotation"
     WRITING = "between write and sync"
     OWED = "between sync and acknowledgement"
-    IDLE = "with nothing under way"
+    IDLE = "while idle"
 
 
 AIMS: Final = (Point.ROTATION, Point.WRITING, Point.OWED)
 
 
 class Report(msgspec.Struct, kw_only=True):
-    """What a campaign did and found."""
+    """The statistics and errors of a campaign."""
 
     seed: int
     kills: int = 0
@@ -64,31 +65,31 @@ class Report(msgspec.Struct, kw_only=True):
     torn: int = 0
     cuts: int = 0
     restarts: int = 0
-    written: int = 0  # records that were committed, or left on disk by a kill, over all runs
-    delivered: int = 0  # of those
+    written: int = 0  # records committed or left on disk by a kill, over all runs
+    delivered: int = 0  # of the written records
     lost: int = 0
     duplicates: int = 0
     faults: list[str] = msgspec.field(default_factory=list)
 
     @property
     def empty_points(self) -> list[Point]:
-        """Moments that a campaign must strike and that this one did not."""
+        """The required kill points that this campaign did not hit."""
         return [point for point in AIMS if not self.points[point]]
 
     def line(self) -> str:
-        """All of it in one."""
+        """Return a one-line summary."""
         struck = ", ".join(f"{self.points[point]} {point.value}" for point in Point)
-        faults = f", FAULTS {len(self.faults)}" if self.faults else ""
+        error_suffix = f", FAULTS {len(self.faults)}" if self.faults else ""
         return (
             f"kills {self.kills} ({self.aimed} aimed, {self.kills - self.aimed} at random: {struck}; "
             f"{self.torn} torn ends), broker restarts {self.restarts}, cuts {self.cuts}, "
             f"written {self.written}, delivered {self.delivered}, lost {self.lost}, "
-            f"duplicates {self.duplicates}{faults} (seed {self.seed})"
+            f"duplicates {self.duplicates}{error_suffix} (seed {self.seed})"
         )
 
 
 def site(plant: Plant, port: int) -> dict[str, Any]:
-    """Every scan a message; nothing is ever dropped for lack of room."""
+    """Return a configuration that publishes every scan and never drops data for lack of space."""
     return {
         "version": 1,
         "gateway": {"name": GATEWAY, "site": "test"},
@@ -114,7 +115,10 @@ def site(plant: Plant, port: int) -> dict[str, Any]:
 
 
 class Campaign:
-    """`run`, once. Everything random comes from the seed; what the machine does meanwhile does not."""
+    """A kill campaign. Call `run` once.
+
+    All random choices come from the seed, but the machine's timing does not.
+    """
 
     def __init__(self, folder: Path, *, broker: Broker, background: Background, seed: int) -> None:
         self.report: Final = Report(seed=seed)
@@ -131,13 +135,13 @@ class Campaign:
         self._wire.start()
         program = ("-m", "tests.torture.marked_gateway", str(self._marks_path), str(SEGMENT_BYTES))
         self._gateway = Gateway(folder / "gateway", site(self._plant, self._wire.port), program=program)
-        self._required: dict[int, int] = {}  # epoch → everything up to here was committed
+        self._required: dict[int, int] = {}  # epoch → highest committed sequence number
         self._owed: set[tuple[int, int]] = set()  # found on disk, committed or not
-        self._spoilt: dict[str, int] = {}  # segment → where bytes that were never synced may be damaged
+        self._spoilt: dict[str, int] = {}  # segment → offset from which unsynced bytes may be corrupt
         self._fences = 0
 
     def run(self, *, kills: int, until_s: float | None = None, say: bool = False) -> Report:
-        """Kill so many times, or until that monotonic time; then let everything arrive, and judge."""
+        """Kill the gateway `kills` times or until the monotonic time `until_s`, then drain and verify."""
         report = self.report
         self._save_session()
         try:
@@ -152,13 +156,13 @@ class Campaign:
             self._marks.close()
         return report
 
-    # One life
+    # One run of the gateway
 
     def _live_and_die(self) -> None:
         chance, gateway = self._chance, self._gateway
         self._marks.close()
         self._marks = Marks.create(self._marks_path)
-        if chance.random() < 0.1:  # recovery itself is killed
+        if chance.random() < 0.1:  # kill it during recovery
             gateway.launch()
             time.sleep(chance.uniform(0.0, 1.0))
             self._strike(is_aimed=False)
@@ -174,7 +178,7 @@ class Campaign:
         self._wire.release()
 
     def _aim(self, point: Point) -> bool:
-        """Wait for a moment; whether it came."""
+        """Wait for a kill point, and return whether it was reached."""
         marks, give_up = self._marks, time.monotonic() + AIM_S
         is_there = {
             Point.ROTATION: lambda: marks.is_rolling(LANE),
@@ -189,7 +193,7 @@ class Campaign:
         return False
 
     def _strike(self, *, is_aimed: bool) -> None:
-        """SIGKILL; then what the disk keeps, and what it promised."""
+        """Send SIGKILL, then record what was committed and what is on disk."""
         report, process = self.report, self._gateway.running
         os.kill(process.pid, signal.SIGKILL)
         code = process.wait()
@@ -215,7 +219,10 @@ class Campaign:
         return Point.OWED if marks.is_owed(LANE) else Point.IDLE
 
     def _tear(self, lane: Priority) -> bool:
-        """What was not synced may be gone, in part, or other bytes; a name too. Whether there was any."""
+        """Simulate a power cut: truncate or corrupt unsynced data, or drop an unsynced file.
+
+        Return whether there was anything unsynced.
+        """
         marks, chance = self._marks, self._chance
         index = marks.get(lane, Mark.SEGMENT)
         folder = self._gateway.state / "journal" / lane.name.lower()
@@ -228,13 +235,13 @@ class Campaign:
             return True
         if size <= synced:
             return False
-        kept = chance.randint(synced, size)
+        new_size = chance.randint(synced, size)
         with files[0].open("r+b") as file:
-            file.truncate(kept)
-            if kept > synced and chance.getrandbits(1):
-                spoilt = chance.randint(synced, kept - 1)
+            file.truncate(new_size)
+            if new_size > synced and chance.getrandbits(1):
+                spoilt = chance.randint(synced, new_size - 1)
                 file.seek(spoilt)
-                file.write(chance.randbytes(min(512, kept - spoilt)))
+                file.write(chance.randbytes(min(512, new_size - spoilt)))
                 self._spoilt[files[0].name] = synced
         return True
 
@@ -242,21 +249,24 @@ class Campaign:
         self._required[epoch] = max(seq, self._required.get(epoch, 0))
 
     def _read_disk(self) -> None:
-        """What can be read in the journal is owed too, is true, and has no gap in what was committed."""
-        faults = self.report.faults
+        """Check that the journal's records are correct and that committed ones have no gap.
+
+        Every readable record must also be delivered.
+        """
+        errors = self.report.faults
         filesystem = RealFileSystem()
         if not (self._gateway.state / "journal" / LANE.name.lower()).is_dir():
-            return  # killed before it made any
+            return  # killed before it created the journal
         for view in look(self._gateway.state / "journal", filesystem):
-            place = (0, 0)
+            previous = (0, 0)
             for record in view.records(filesystem):
                 epoch, seq = record.position
-                if epoch == place[0] and place[1] + 1 < seq <= self._required.get(epoch, 0):
-                    faults.append(f"journal: {record.position} follows {place}")
-                place = record.position
-                self._owed.add(place)
+                if epoch == previous[0] and previous[1] + 1 < seq <= self._required.get(epoch, 0):
+                    errors.append(f"journal: {record.position} follows {previous}")
+                previous = record.position
+                self._owed.add(previous)
                 self._check(record)
-            faults += [
+            errors += [
                 f"journal: {damage}"
                 for damage in view.damage
                 if damage.offset < self._spoilt.get(damage.segment, sys.maxsize)
@@ -268,11 +278,11 @@ class Campaign:
         unit = int(device[1:])
         if None not in rows.values():
             served = self._plant.counts[unit]
-            wrong = wrong_values(device, rows, unit=unit, served=served)  # type: ignore[arg-type]  # ints
-            if wrong:
-                self.report.faults.append(f"journal: {wrong}")
+            mismatch = wrong_values(device, rows, unit=unit, served=served)  # type: ignore[arg-type]  # ints
+            if mismatch:
+                self.report.faults.append(f"journal: {mismatch}")
 
-    # What goes wrong meanwhile
+    # Injected faults
 
     def _cut(self) -> None:
         self._wire.cut()
@@ -280,22 +290,23 @@ class Campaign:
         time.sleep(self._chance.uniform(0.0, 0.2))
 
     def _stay_away(self) -> None:
-        """A backlog grows and goes out again, or is there when it is killed."""
+        """Refuse connections for a while. The backlog then drains, or is still there at the kill."""
         self._wire.stop()
         self.report.cuts += 1
         time.sleep(self._chance.uniform(0.05, 0.5))
         self._wire.start()
 
     def _hold(self) -> None:
-        """Acknowledgements do not come any more: what the broker has is sent again by the next run."""
+        """Drop acknowledgements, so that the next run resends messages that the broker already has."""
         self._wire.hold()
         time.sleep(self._chance.uniform(0.0, 0.3))
 
     def _restart_broker(self) -> None:
-        """Stopped in order, or killed in mid-stream.
+        """Restart the broker, either cleanly or by killing it mid-stream.
 
-        mosquitto acknowledges what it has in memory only, so before a SIGKILL its acknowledgements are kept
-        back until the judge has what was acknowledged. What dies with it is the gateway's to repeat.
+        Mosquitto acknowledges messages that it holds only in memory. Before a SIGKILL, its acknowledgements
+        are therefore dropped until the subscriber has everything that was acknowledged. The gateway must
+        resend whatever is lost with the broker.
         """
         self.report.restarts += 1
         if self._chance.getrandbits(1):
@@ -308,10 +319,10 @@ class Campaign:
         self._wire.release()
         self._broker.start()
 
-    # Beginning and end
+    # Setup and finish
 
     def _save_session(self) -> None:
-        """Have the judge's session on the broker's disk, which writes it when it is stopped in order."""
+        """Persist the subscriber's session, which the broker writes to disk on a clean stop."""
         for _ in range(2):
             self._judge.subscribed.clear()
             self._broker.stop()
@@ -319,27 +330,29 @@ class Campaign:
             until(self._judge.subscribed.is_set, "the judge to subscribe again")
 
     def _fence(self) -> None:
-        """The judge has all that the broker took before this call."""
+        """Wait until the subscriber has everything that the broker accepted before this call."""
         self._fences += 1
         marker = PahoListener(self._broker.port, name="marker", clean=True)
         try:
             marker.publish("fence", {"number": self._fences})
             self._judge.wait_for(
-                lambda one: one.json["number"] == self._fences, f"fence {self._fences}", within_s=DRAIN_S
+                lambda message: message.json["number"] == self._fences,
+                f"fence {self._fences}",
+                within_s=DRAIN_S,
             )
         finally:
             marker.close()
 
     def _finish(self) -> None:
-        """The last run delivers what all runs owe and is stopped in order."""
-        gateway, report, judge = self._gateway, self.report, self._judge
+        """Run the gateway a last time to deliver the backlog of all runs, then stop it cleanly and verify."""
+        gateway, report, verifier = self._gateway, self.report, self._judge
         gateway.start()
         gateway.await_connected()
         self._plant.stop()
         until(lambda: not gateway.uplink()["backlog"], "the backlog to go", within_s=DRAIN_S)
         uplink = gateway.uplink()
         if uplink["dropped_total"] or uplink["quarantined_total"]:
-            report.faults.append(f"dropped or set aside: {uplink}")
+            report.faults.append(f"dropped or quarantined: {uplink}")
         self._require(*self._marks.place(LANE, Mark.COMMITTED_EPOCH))
         code, _took_s = gateway.stop()
         if code:
@@ -349,14 +362,14 @@ class Campaign:
         owed = self._owed | {
             (epoch, seq) for epoch, upto in self._required.items() for seq in range(1, upto + 1)
         }
-        missing = judge.missing(owed)
+        missing = verifier.missing(owed)
         report.written = len(owed)
         report.lost = len(missing)
         report.delivered = report.written - report.lost
-        report.duplicates = judge.duplicates
+        report.duplicates = verifier.duplicates
         if missing:
             report.faults.append(f"never arrived: {missing[:5]} … {missing[-5:]}")
-        report.faults += judge.said
-        kept = sum(judge.faults.values())
-        if kept > len(judge.said):
-            report.faults.append(f"and {kept - len(judge.said)} more: {dict(judge.faults)}")
+        report.faults += verifier.said
+        error_count = sum(verifier.faults.values())
+        if error_count > len(verifier.said):
+            report.faults.append(f"and {error_count - len(verifier.said)} more: {dict(verifier.faults)}")

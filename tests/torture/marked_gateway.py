@@ -1,9 +1,9 @@
-"""`gateway …` as it is shipped, on a file system that marks how far it is.
+"""The shipped `gateway …` command, on a file system that records its progress in marks.
 
     python -m tests.torture.marked_gateway MARKS SEGMENT_BYTES run DIR --state STATE
 
-Beside the file system only two things are different: segments are small, so that they end often, and what
-the journal's owner was told to be committed or acknowledged is noted too.
+Apart from the file system, only two things differ: segments are small, so that they rotate often, and the
+commits and acknowledgements reported to the journal's owner are recorded too.
 """
 
 from __future__ import annotations
@@ -21,42 +21,43 @@ from gateway.pipeline.journal.settings import JournalSettings
 from gateway.runtime import store
 from tests.torture.marks import Mark, Marks, as_filesystem
 
-LANE = Priority.NORMAL  # the one that the sites of the torture write to
+LANE = Priority.NORMAL  # the lane that the torture configurations write to
 
 
 def note_commits(marks: Marks) -> None:
-    """Each group whose commit the owner hears of."""
+    """Record each group commit that is reported to the journal's owner."""
     commit = Group.commit
 
-    def noted(group: Group) -> object:
+    def recording(group: Group) -> object:
         if group.last[1] and group.last > marks.place(LANE, Mark.COMMITTED_EPOCH):
             marks.set_place(LANE, Mark.COMMITTED_EPOCH, group.last)
         return commit(group)
 
-    Group.commit = noted  # type: ignore[method-assign,assignment]  # what this module is for
+    Group.commit = recording  # type: ignore[method-assign,assignment]  # deliberate patch
 
 
 def note_acknowledgements(marks: Marks) -> None:
-    """Each movement of a cursor."""
+    """Record each movement of a cursor."""
     acknowledge = Cursor.acknowledge
 
-    def noted(cursor: Cursor, after: Position, upto: Position) -> None:
+    def recording(cursor: Cursor, after: Position, upto: Position) -> None:
         acknowledge(cursor, after, upto)
         if cursor.low > marks.place(LANE, Mark.ACKNOWLEDGED_EPOCH):
             marks.set_place(LANE, Mark.ACKNOWLEDGED_EPOCH, cursor.low)
 
-    Cursor.acknowledge = noted  # type: ignore[method-assign]  # what this module is for
+    Cursor.acknowledge = recording  # type: ignore[method-assign]  # deliberate patch
 
 
 def main() -> None:
-    """Run the command line behind the first two words."""
-    path, segment_bytes, *words = sys.argv[1:]
+    """Run the gateway command that follows the first two arguments."""
+    path, segment_bytes, *args = sys.argv[1:]
     marks = Marks(Path(path))
     note_commits(marks)
     note_acknowledgements(marks)
-    store.RealFileSystem = partial(as_filesystem, marks)  # type: ignore[misc,assignment]  # its only maker
-    store.JournalSettings = partial(JournalSettings, segment_bytes=int(segment_bytes))  # type: ignore[misc,assignment]  # as above
-    sys.argv = ["gateway", *words]
+    store.RealFileSystem = partial(as_filesystem, marks)  # type: ignore[misc,assignment]  # patched
+    # as above
+    store.JournalSettings = partial(JournalSettings, segment_bytes=int(segment_bytes))  # type: ignore[misc,assignment]
+    sys.argv = ["gateway", *args]
     cli.main()
 
 

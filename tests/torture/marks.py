@@ -1,7 +1,7 @@
-"""How far the gateway's disk was when it was killed: marks in a mapped file, which SIGKILL leaves alone.
+"""Marks of the gateway's disk progress, in a memory-mapped file that survives SIGKILL.
 
-The gateway under test runs on the production file system with `MarkingFileSystem` around it, which notes what
-begins and what is done before and after each call. Nothing else about it is different.
+The gateway under test runs on the production file system wrapped in `MarkingFileSystem`, which records the
+start and completion of each call. Nothing else about it is different.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from gateway.disk.segment import parse_name
 
 
 class Mark(enum.IntEnum):
-    """Numbers of one lane. All but places count up; `…_BEGUN` above its partner says: inside."""
+    """The counters and positions of one lane. A `…_BEGUN` above its counterpart means "in progress"."""
 
     WRITE_BEGUN = 0
     WRITE_SYNCED = 1  # each write is followed by its sync
-    ROLL_BEGUN = 2  # the footer of the old segment, or where there is none the new file
-    ROLL_DONE = 3  # header and first records of the new one are durable, its name too
-    SEGMENT = 4  # index of the segment that is written
-    SEGMENT_BYTES = 5  # of it, written at least in part
-    SEGMENT_SYNCED = 6  # of it, durable
-    NAME_SYNCED = 7  # whether its name is
-    COMMITTED_EPOCH = 8  # what the journal's owner was told
+    ROLL_BEGUN = 2  # at the old segment's footer, or else at creating the new file
+    ROLL_DONE = 3  # the new segment's header, first records and name are durable
+    SEGMENT = 4  # index of the active segment
+    SEGMENT_BYTES = 5  # its bytes that are at least partly written
+    SEGMENT_SYNCED = 6  # its bytes that are durable
+    NAME_SYNCED = 7  # whether its directory entry is durable
+    COMMITTED_EPOCH = 8  # last commit reported to the journal's owner
     COMMITTED_SEQ = 9
     ACKNOWLEDGED_EPOCH = 10  # low mark of the cursor that the broker's acknowledgements move
     ACKNOWLEDGED_SEQ = 11
@@ -41,7 +41,7 @@ LANES: Final = tuple(Priority)
 
 
 class Marks:
-    """The mapped file, for the process that writes it and for the one that reads it."""
+    """The memory-mapped marks file, used by both the writing and the reading process."""
 
     def __init__(self, path: Path) -> None:
         with path.open("r+b") as file:
@@ -49,53 +49,53 @@ class Marks:
 
     @classmethod
     def create(cls, path: Path) -> Marks:
-        """A file of zeros."""
+        """Create a zero-filled file and map it."""
         path.write_bytes(bytes(_LANE_BYTES * len(LANES)))
         return cls(path)
 
     def get(self, lane: Priority, mark: Mark) -> int:
-        """One number."""
+        """Return the value of a mark."""
         return int(_WORD.unpack_from(self._map, lane * _LANE_BYTES + mark * _WORD.size)[0])
 
     def set(self, lane: Priority, mark: Mark, value: int) -> None:
-        """One number; eight bytes on eight, so that nobody sees half of it."""
+        """Set a mark. The write is eight aligned bytes, so a reader never sees half of it."""
         _WORD.pack_into(self._map, lane * _LANE_BYTES + mark * _WORD.size, value)
 
     def count(self, lane: Priority, mark: Mark) -> None:
-        """One more."""
+        """Increment a mark."""
         self.set(lane, mark, self.get(lane, mark) + 1)
 
     def place(self, lane: Priority, epoch: Mark) -> tuple[int, int]:
-        """(epoch, seq) from a mark and the one behind it."""
+        """Return (epoch, seq) from the mark `epoch` and the mark after it."""
         return self.get(lane, epoch), self.get(lane, Mark(epoch + 1))
 
-    def set_place(self, lane: Priority, epoch: Mark, place: tuple[int, int]) -> None:
-        """Seq first where the epoch is new: a reader between the two sees too little, never too much."""
-        if self.get(lane, epoch) != place[0]:
+    def set_place(self, lane: Priority, epoch: Mark, position: tuple[int, int]) -> None:
+        """Set a position. For a new epoch, seq is reset first, so a reader never sees too high a position."""
+        if self.get(lane, epoch) != position[0]:
             self.set(lane, Mark(epoch + 1), 0)
-            self.set(lane, epoch, place[0])
-        self.set(lane, Mark(epoch + 1), place[1])
+            self.set(lane, epoch, position[0])
+        self.set(lane, Mark(epoch + 1), position[1])
 
     def is_writing(self, lane: Priority) -> bool:
-        """Between the beginning of a write and the end of its sync."""
+        """Return whether a write has started and is not yet synced."""
         return self.get(lane, Mark.WRITE_BEGUN) != self.get(lane, Mark.WRITE_SYNCED)
 
     def is_rolling(self, lane: Priority) -> bool:
-        """Between one segment and the next."""
+        """Return whether a segment rotation is in progress."""
         return self.get(lane, Mark.ROLL_BEGUN) != self.get(lane, Mark.ROLL_DONE)
 
     def is_owed(self, lane: Priority) -> bool:
-        """Something is on disk and not acknowledged by the broker."""
+        """Return whether committed data has not yet been acknowledged by the broker."""
         committed = self.place(lane, Mark.COMMITTED_EPOCH)
         return committed[1] > 0 and committed > self.place(lane, Mark.ACKNOWLEDGED_EPOCH)
 
     def close(self) -> None:
-        """Unmap."""
+        """Unmap the file."""
         self._map.close()
 
 
 class _MarkingFile:
-    """A segment, with marks around what makes it durable."""
+    """A segment file that updates the marks around writes and syncs."""
 
     def __init__(self, inner: File, marks: Marks, lane: Priority) -> None:
         self._inner, self._marks, self._lane = inner, marks, lane
@@ -132,7 +132,7 @@ class _MarkingFile:
 
 
 class MarkingFileSystem:
-    """The production file system, with marks where a lane's segments are concerned."""
+    """The production file system, with marks for the operations on a lane's segments."""
 
     def __init__(self, marks: Marks) -> None:
         self._real = RealFileSystem()
@@ -191,7 +191,7 @@ class MarkingFileSystem:
 
 
 def as_filesystem(marks: Marks) -> FileSystem:
-    """Checked by mypy: it has every verb of the real one."""
+    """Return a `MarkingFileSystem`. The return type makes mypy check that it implements `FileSystem`."""
     return MarkingFileSystem(marks)
 
 

@@ -1,6 +1,7 @@
-"""Days of the whole plant in virtual time, with outages of everything: nothing is wrong, lost or has grown.
+"""Soak the whole plant for days of virtual time with outages of every part, checking for errors, loss and
+leaks.
 
-It runs `configs/plant` with the simulators and the checker of `gateway demo plant`, at the slower pace of
+It runs `configs/plant` with the simulators and the checker of `gateway demo plant`, at the lower rates in
 `SLOWER`. In each cycle every outage happens once, at a random time, so that they overlap.
 """
 
@@ -39,7 +40,7 @@ from tests.virtual_time import Outside, run
 
 STEP_NS: Final = 300 * 10**9
 OUTAGE_S_MAX: Final = 1800
-QUIET_S: Final = 1800  # at the end of a cycle, for everything to be delivered again
+QUIET_S: Final = 1800  # at the end of a cycle, for deliveries to catch up
 SLOWER: Final = (
     ("gateway.yaml", "normal: 1s", "normal: 5m"),
     ("areas/boiler-house.yaml", "silent: 1m", "silent: 20m"),
@@ -55,19 +56,19 @@ Outage = Callable[[float], Awaitable[None]]
 
 
 class _Complaints(logging.Handler):
-    """The last warnings and errors of links, the journal and services."""
+    """Collects the latest warnings and errors of links, the journal and services."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self.lines: deque[str] = deque(maxlen=5)
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.name != "gateway.alarms":  # the plant's own come and go
+        if record.name != "gateway.alarms":  # the plant's alarms are expected
             self.lines.append(f"{record.getMessage()}: {getattr(record, 'reason', '')}")
 
 
 class PlantSoak:
-    """`run`, once."""
+    """A soak of the whole plant. Call `run` once."""
 
     def __init__(self, folder: Path, *, seed: int, cycle_hours: float) -> None:
         self._config, self._state = folder / "config", folder / "state"
@@ -95,12 +96,12 @@ class PlantSoak:
         self._complaints = _Complaints()
 
     def run(self, *, cycles: int, say: Callable[[str], None] = lambda _line: None) -> Soaked:
-        """So many cycles of outages and quiet. Growth is left to `growth`."""
-        note = Hub.note
+        """Run `cycles` cycles of outages and recovery. Use `growth` to check the result for leaks."""
+        original = Hub.note
 
         def count_alarm_record(hub: Hub, batch: Any) -> Any:
             self._alarm_records += 1
-            return note(hub, batch)
+            return original(hub, batch)
 
         with ExitStack() as stack:
             stack.enter_context(stand_ins(self._disk, self._clock))
@@ -122,7 +123,7 @@ class PlantSoak:
             faults=self._faults + checker.faults,
         )
 
-    async def _main(self, cycles: int, say: Callable[[str], None]) -> list[Sample]:
+    async def _main(self, cycles: int, log: Callable[[str], None]) -> list[Sample]:
         loop, samples = asyncio.get_running_loop(), []
         self._clock.loop = loop
         loop.add_signal_handler = lambda *_args: None
@@ -134,18 +135,21 @@ class PlantSoak:
                 self._start_simulator(name)
             self._start_gateway()
             for cycle in range(cycles):
-                await self._cycle(may_restart=cycle < WARM_UP)  # later it would hide what grows
+                await self._cycle(may_restart=cycle < WARM_UP)  # a later restart would hide leaks
                 samples.append(await self._sample((cycle + 1) * self._cycle_s / 3600))
-                say(f"{samples[-1].line()}; {len(self._faults + self.checker.faults)} faults")
+                log(f"{samples[-1].line()}; {len(self._faults + self.checker.faults)} faults")
             await self._stop_gateway()
             for task in self._simulators.values():
                 task.cancel()
         return samples
 
-    # Parts
+    # Components
 
     def _start_simulator(self, name: str) -> None:
-        """The scanner and the archive are apart, so that images wait for the archive."""
+        """Start a simulator.
+
+        The scanner and the archive run separately, so that images queue for the archive.
+        """
         kind, documents = name.partition(" ")[0], self._site.section(DocumentsSpec)
         if kind == "dicom":
             documents = replace(documents, **{"destinations" if name == kind else "sources": {}})
@@ -172,7 +176,10 @@ class PlantSoak:
     # Outages
 
     async def _cycle(self, *, may_restart: bool) -> None:
-        """Each peer has its outages one after the other, and all peers have theirs side by side."""
+        """Run one cycle.
+
+        The outages of each peer are sequential, and those of different peers are concurrent.
+        """
         site, network = self._site, self._network
         ports = {
             name: site.links[name].model.host.port
@@ -188,11 +195,15 @@ class PlantSoak:
         peers += [
             {"simulator off": partial(self._simulator_off, name)}
             for name in self._simulators
-            if name not in {"hl7", "dicom", ARCHIVE}  # senders keep what was not taken only while they run
+            if name not in {"hl7", "dicom", ARCHIVE}  # senders keep unaccepted data only while they run
         ]
-        own = {"disk full": self._disk_full, "reload": self._reload, "clock step": self._clock_step}
-        peers.append(own | ({"restart": self._restart} if may_restart else {}))
-        archive = {"simulator off": partial(self._simulator_off, ARCHIVE)}  # for long: images are rare
+        gateway_outages = {
+            "disk full": self._disk_full,
+            "reload": self._reload,
+            "clock step": self._clock_step,
+        }
+        peers.append(gateway_outages | ({"restart": self._restart} if may_restart else {}))
+        archive = {"simulator off": partial(self._simulator_off, ARCHIVE)}  # long, because images are rare
         await asyncio.gather(
             self._one_after_the_other(archive, self._cycle_s), *map(self._one_after_the_other, peers)
         )
@@ -217,15 +228,17 @@ class PlantSoak:
 
     async def _disk_full(self, for_s: float) -> None:
         self._disk.is_full = True
-        await asyncio.sleep(min(for_s, 330))  # drivers look for room several times a second
+        await asyncio.sleep(min(for_s, 330))  # drivers poll for space several times a second
         self._disk.is_full = False
 
     async def _clock_step(self, for_s: float) -> None:
-        """Forward, and for the devices too: the checker compares their times with the gateway's."""
+        """Step the clock forward, for the devices too: the checker compares their times with
+        the gateway's.
+        """
         self._clock.offset_ns += round(for_s * 1e9)
 
     async def _reload(self, for_s: float) -> None:
-        """A limit and a time-out change, so that a link is opened anew."""
+        """Change an alarm limit and a timeout, so that a link is reopened."""
         before = self._gateway.site.version
         is_first = "timeout: 3s" in (self._config / "areas/boiler-house.yaml").read_text()
         for pair in (("timeout: 3s", "timeout: 2s"), ("high: 95", "high: 87")):
@@ -240,7 +253,7 @@ class PlantSoak:
         await asyncio.sleep(min(for_s, 300))
         self._start_gateway()
 
-    # What there is
+    # Sampling
 
     async def _sample(self, hour: float) -> Sample:
         gateway, checker = self._gateway, self.checker
@@ -277,7 +290,7 @@ class PlantSoak:
 
 
 def soak_plant(days: float, *, seed: int, say: Callable[[str], None]) -> Soaked:
-    """A cycle a day, or shorter ones where there would be too few to see growth."""
+    """Run one cycle per day, or shorter cycles if there would be too few to detect growth."""
     cycles = max(WARM_UP + 3, round(days))
     with tempfile.TemporaryDirectory(prefix="gateway-soak-") as folder:
         soaked = PlantSoak(Path(folder), seed=seed, cycle_hours=days * 24 / cycles).run(

@@ -1,7 +1,8 @@
-"""What the whole plant needs in virtual time: a broker, a network that fails, and stand-ins for threads.
+"""The plant's environment in virtual time: a broker, a failing network, and stand-ins for threads.
 
-Gateway, simulators and broker share one loop, and speak over real sockets of 127.0.0.1. The DICOM processes
-and the simulated S7 controller are real too: while one of them works, the clock runs at the real pace.
+Gateway, simulators and broker share one loop, and communicate over real sockets on 127.0.0.1. The DICOM
+processes and the simulated S7 controller are real too: while one of them is working, the clock runs in real
+time.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ HOUSEKEEPING: Final = frozenset({
     "gateway.runtime.runtime._maintain",
     "gateway.runtime.systemd.run",
 })  # fmt: skip
-"""Loops that look around once a second or so. At that pace they would take nine tenths of the time."""
+"""Loops that poll about once a second. At that rate they would take nine tenths of the run time."""
 HOUSEKEEPING_TIMERS: Final = (
     "drivers.can.j1939.bus.RENEWED_NS",
     "drivers.iec104.server.LOOK_NS",
@@ -57,7 +58,10 @@ _sleep: Final = asyncio.sleep
 
 
 class VirtualClock:
-    """The time of `loop`, also for other threads. It begins at the real time, which libraries see."""
+    """A clock with the time of `loop`, usable from other threads.
+
+    It starts at the real time, which libraries see.
+    """
 
     def __init__(self) -> None:
         self.loop: Any = None
@@ -74,7 +78,7 @@ class VirtualClock:
 
 
 class Broker(asyncio.Protocol):
-    """One connection to a broker of MQTT 5 that hands every message to `take`."""
+    """One connection of a minimal MQTT 5 broker that passes every message to `take`."""
 
     def __init__(self, take: Callable[[str, bytes], None]) -> None:
         self._take = take
@@ -84,29 +88,29 @@ class Broker(asyncio.Protocol):
         self._write = transport.write
 
     def data_received(self, data: bytes) -> None:
-        data, answers = self._early + data, []
+        data, responses = self._early + data, []
         while (size := packet_size(data[:5])) is not None and size <= len(data):
-            answers.append(self._answer(data[0], data[1 + varint_size(data) : size]))
+            responses.append(self._answer(data[0], data[1 + varint_size(data) : size]))
             data = data[size:]
         self._early = data
-        self._write(b"".join(answers))
+        self._write(b"".join(responses))
 
     def _answer(self, first: int, body: bytes) -> bytes:
-        """MQTT 5.0 §2.1.2: CONNECT, SUBSCRIBE, PINGREQ and PUBLISH are answered."""
+        """Return the response to CONNECT, SUBSCRIBE, PINGREQ or PUBLISH (MQTT 5.0 §2.1.2)."""
         if first >> 4 != 3:
             return {1: b"\x20\x03\0\0\0", 8: b"\x90\x04" + body[:2] + b"\0\x01", 12: b"\xd0\0"}.get(
                 first >> 4, b""
             )
         end = 2 + struct.unpack_from(">H", body)[0]
         topic, packet_id = body[2:end].decode(), body[end : end + 2] if first & 6 else b""
-        rest = b"\0" + body[end + len(packet_id) :]  # properties have a length as a packet has
+        rest = b"\0" + body[end + len(packet_id) :]  # the property length is encoded like a packet's
         if topic.startswith(("plant/", "alarms/")):
             self._take(topic, rest[packet_size(rest[:5]) :])
         return b"\x40\x02" + packet_id if packet_id else b""
 
 
 class FailingNetwork:
-    """The TCP connections that are opened in the running loop, by the port that they go to."""
+    """Injects failures, by destination port, into the TCP connections opened in the running loop."""
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()
@@ -119,7 +123,7 @@ class FailingNetwork:
         loop.connect_accepted_socket = self._connect_accepted_socket
 
     async def _connect_accepted_socket(self, factory: Any, sock: socket.socket, **more: Any) -> Any:
-        """As uvloop does. Bytes that wait 40 ms for an acknowledgement would come minutes late here."""
+        """Set TCP_NODELAY, as uvloop does. A 40 ms delayed ACK would take minutes of virtual time."""
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return await self._accept(factory, sock, **more)
 
@@ -134,14 +138,14 @@ class FailingNetwork:
         return transport, protocol
 
     async def refuse(self, port: int, for_s: float) -> None:
-        """Connections break, and new ones are refused."""
+        """Reset the connections to a port, and refuse new ones for `for_s` seconds."""
         self._refusing.add(port)
         self._cut(port)
         await asyncio.sleep(for_s)
         self._refusing.discard(port)
 
     async def silence(self, port: int, for_s: float) -> None:
-        """What is sent still arrives, but no answer does, and no new connection is made."""
+        """Block responses and new connections for `for_s` seconds. Sent data still arrives."""
         self._silent.add(port)
         for transport in self._to(port):
             transport.pause_reading()
@@ -154,20 +158,24 @@ class FailingNetwork:
             transport.abort()
 
     def _to(self, port: int) -> list[Any]:
-        return [one for one, its in self._open.items() if its == port and not one.is_closing()]
+        return [
+            transport
+            for transport, its_port in self._open.items()
+            if its_port == port and not transport.is_closing()
+        ]
 
 
 class _LoopBus:
-    """A CAN adapter behind TCP, read without python-can and its thread."""
+    """A CAN adapter over TCP, read without python-can and its thread."""
 
     def __init__(self, reader: asyncio.StreamReader, clock: Clock) -> None:
         self._reader, self._clock = reader, clock
 
-    async def receive(self, take: TakeFrames) -> None:
+    async def receive(self, on_frames: TakeFrames) -> None:
         try:
             while True:
                 line = await self._reader.readuntil(b"\r")
-                take([parse_line(line[:-1], self._clock.wall_ns())])
+                on_frames([parse_line(line[:-1], self._clock.wall_ns())])
         except (EOFError, OSError) as error:
             raise LinkError("the adapter is gone") from error
 
@@ -213,7 +221,7 @@ def _document_journal(*args: Any, writing: object, **options: Any) -> LoopJourna
 
 @contextlib.contextmanager
 def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
-    """Journals and workers do their work in the loop, on this disk."""
+    """Patch journals and workers to do their work in the event loop, on this disk."""
     real = ((DicomProcess, "start"), (DicomProcess, "ask"), (S7Client, "connect"), (S7Client, "_ask"))
     with contextlib.ExitStack() as stack:
         for change in (

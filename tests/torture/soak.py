@@ -1,7 +1,7 @@
-"""Months of a gateway's life in minutes: every kind of outage in each cycle, and nothing has grown.
+"""Soak a gateway for months of virtual time, with every kind of outage in each cycle, and check for leaks.
 
-Counted where everything is quiet again: objects and memory blocks of the interpreter, tasks, timers, open
-files, what waits in each queue, files and bytes of the journal and the audit.
+Samples are taken when the gateway is idle again. They count the interpreter's objects and memory blocks,
+tasks, timers, open files, queue depths, and the files and bytes of the journal and the audit log.
 """
 
 from __future__ import annotations
@@ -24,31 +24,31 @@ from tests.virtual_time import run
 
 HOUR_NS: Final = 3600 * 10**9
 MONTH_HOURS: Final = 30 * 24
-WARM_UP: Final = 3  # cycles before anything is compared: caches fill, configurations have been seen twice
-GROWTH_MAX: Final = 1.01  # of the largest sample of the last third above the largest of the first
+WARM_UP: Final = 3  # cycles before comparing: caches fill, and each configuration is loaded twice
+GROWTH_MAX: Final = 1.01  # ratio of the maximum in the last third to the maximum in the first
 SLACK: Final = {"objects": 300, "blocks": 1500, "journal_bytes": 200_000, "audit_bytes": 100_000}
 SLACK_OTHERS: Final = 2
 SHOWN: Final = ("objects", "blocks", "tasks", "timers", "open files", "journal_bytes")
-QUIET_S: Final = 300  # for everything to be delivered again
-LOOKS: Final = 3  # for one sample
-LOOKS_APART_S: Final = 1.7  # no scan period is a multiple of it
+QUIET_S: Final = 300  # for deliveries to catch up
+LOOKS: Final = 3  # measurements per sample
+LOOKS_APART_S: Final = 1.7  # no scan period is a multiple of this
 
 
 class Sample(msgspec.Struct, frozen=True):
-    """What there is at one quiet moment. `blocks` are those of the interpreter's own allocator."""
+    """Resource counts at one idle moment. `blocks` counts the blocks of the interpreter's allocator."""
 
     hour: float
     counts: dict[str, int]
 
     def line(self) -> str:
-        """What a person looks at; the rest of the counts is depths of queues."""
+        """Return a one-line summary. Counts that are not in `SHOWN` are queue depths, and are summed."""
         named = ", ".join(f"{name} {self.counts[name]}" for name in SHOWN if name in self.counts)
         others = [count for name, count in self.counts.items() if "limit" not in name and name not in SHOWN]
         return f"day {self.hour / 24:.1f}: {named}, in {len(others)} queues {sum(others)}"
 
 
 class Soaked(msgspec.Struct, kw_only=True):
-    """What a soak did and found."""
+    """The statistics and errors of a soak."""
 
     seed: int
     hours: float
@@ -59,7 +59,7 @@ class Soaked(msgspec.Struct, kw_only=True):
     faults: list[str]
 
     def line(self) -> str:
-        """All of it in one."""
+        """Return a one-line summary."""
         first, last = self.samples[min(WARM_UP, len(self.samples) - 1)], self.samples[-1]
         counts = ", ".join(
             f"{name} {first.counts.get(name, 0)} → {count}"
@@ -75,22 +75,25 @@ class Soaked(msgspec.Struct, kw_only=True):
 
 
 def growth(samples: list[Sample]) -> list[str]:
-    """What is larger at the end than at the beginning, in words."""
-    settled = samples[WARM_UP:]
-    third = len(settled) // 3
+    """Return a description of each count that grew between the start and the end."""
+    warm = samples[WARM_UP:]
+    third = len(warm) // 3
     if not third:
         return [f"{len(samples)} samples are too few to judge: expected {WARM_UP + 3} or more"]
-    found = []
-    for name in settled[-1].counts:
-        early = max(sample.counts.get(name, 0) for sample in settled[:third])
-        late = max(sample.counts.get(name, 0) for sample in settled[-third:])
+    leaks = []
+    for name in warm[-1].counts:
+        early = max(sample.counts.get(name, 0) for sample in warm[:third])
+        late = max(sample.counts.get(name, 0) for sample in warm[-third:])
         if late > early * GROWTH_MAX + SLACK.get(name, SLACK_OTHERS):
-            found.append(f"{name} grew from {early} to {late}")
-    return found
+            leaks.append(f"{name} grew from {early} to {late}")
+    return leaks
 
 
 async def least_of(count: Callable[[], dict[str, int]]) -> dict[str, int]:
-    """The smallest of each count over a few looks: one may fall into a scan, with its timers and bytes."""
+    """Return the minimum of each count over a few measurements.
+
+    A single measurement may coincide with a scan, which has its own timers and buffers.
+    """
     least = count()
     for _ in range(LOOKS - 1):
         await asyncio.sleep(LOOKS_APART_S)
@@ -99,7 +102,7 @@ async def least_of(count: Callable[[], dict[str, int]]) -> dict[str, int]:
 
 
 class Soak:
-    """`run`, once."""
+    """A soak of one gateway. Call `run` once."""
 
     def __init__(self, folder: Path, *, seed: int, cycle_hours: float, scan: str) -> None:
         self.site = VirtualSite(folder, scan=scan, keep="30d")
@@ -111,7 +114,7 @@ class Soak:
         self._is_extended = False
 
     def run(self, *, cycles: int, say: Callable[[str], None] = lambda _line: None) -> Soaked:
-        """So many cycles of outages and quiet; the result is in the order of time."""
+        """Run `cycles` cycles of outages and recovery. The samples are in chronological order."""
         samples: list[Sample] = []
 
         async def main() -> None:
@@ -122,8 +125,8 @@ class Soak:
                     say(samples[-1].line())
 
         run(main(), limit_ns=round((cycles + 1) * self._cycle_hours * HOUR_NS))
-        known = self.site.subscriber.known
-        known_gaps = known.gaps(GATEWAY)
+        deduplicator = self.site.subscriber.known
+        known_gaps = deduplicator.gaps(GATEWAY)
         if known_gaps:
             self._faults.append(f"lost: {known_gaps[:5]}")
         return Soaked(
@@ -131,7 +134,7 @@ class Soak:
             hours=cycles * self._cycle_hours,
             samples=samples,
             values=self.site.subscriber.values,
-            duplicates=known.duplicates,
+            duplicates=deduplicator.duplicates,
             outages=self._outages,
             faults=self._faults + growth(samples),
         )
@@ -167,7 +170,7 @@ class Soak:
         network.is_listening = True
 
     async def _broker_silent(self, for_s: float) -> None:
-        """Half open: nothing it says or takes, until the keep-alive finds out; then no answer to anybody."""
+        """Leave the connections half open until the keep-alive notices, and let new ones time out."""
         network = self.site.subscriber.network
         network.is_reachable = False
         for wire in network.wires:
@@ -207,7 +210,7 @@ class Soak:
         clock.step_ns, clock.synchronised = was_ns, True
 
     async def _reload(self, for_s: float) -> None:
-        """A tag comes, or goes."""
+        """Add or remove a tag, and reload."""
         self._is_extended = not self._is_extended
         path = self.site.config / "gateway.yaml"
         text = path.read_text()
@@ -224,14 +227,14 @@ class Soak:
 
     _version = ""
 
-    # What there is
+    # Sampling
 
     async def _sample(self, hour: float) -> Sample:
         gateway = self.site.gateway
         status = gateway.status.status()
         (uplink,) = status.uplinks
         if uplink.dropped_total or uplink.quarantined_total or status.journal.damaged_total:
-            self._faults.append(f"hour {hour}: dropped, set aside or damaged: {uplink} {status.journal}")
+            self._faults.append(f"hour {hour}: dropped, quarantined or damaged: {uplink} {status.journal}")
         if not gateway.status.health().ok:
             self._faults.append(f"hour {hour}: {gateway.status.health().reasons}")
         crashes = gateway._supervisor.crashes
@@ -272,8 +275,8 @@ def _reset(network: Network) -> None:
 
 
 def soak(months: float, *, seed: int, say: Callable[[str], None]) -> Soaked:
-    """A cycle a day; devices are read every 10 s."""
-    where = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # nothing is synced: memory is enough
-    with tempfile.TemporaryDirectory(prefix="gateway-soak-", dir=where) as folder:
+    """Run one cycle per day, with devices scanned every 10 s."""
+    parent = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # no syncs, so tmpfs will do
+    with tempfile.TemporaryDirectory(prefix="gateway-soak-", dir=parent) as folder:
         cycles = max(WARM_UP + 3, round(months * 30))
         return Soak(Path(folder), seed=seed, cycle_hours=24, scan="10s").run(cycles=cycles, say=say)

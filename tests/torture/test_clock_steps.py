@@ -1,4 +1,4 @@
-"""Somebody sets the wall clock of a running gateway: values say what it says, and nothing else moves."""
+"""A step of the wall clock changes the timestamps of values, and nothing else."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BEFORE_S, AFTER_S = 120, 300
 
 @pytest.mark.parametrize(
     ("step", "unsynchronised", "is_away"),
-    [  # each step, once with each mark, delivering and with a backlog; the others are long
+    [  # each step runs in one combination by default; the others are marked long
         pytest.param(
             step,
             unsynchronised,
@@ -30,7 +30,7 @@ BEFORE_S, AFTER_S = 120, 300
         for is_away in (False, True)
     ],
 )
-def test_a_step_of_the_wall_clock_closes_nothing_deletes_nothing_and_hurries_nobody(
+def test_wall_clock_step_affects_no_connection_backlog_or_scan_timing(
     step: str, unsynchronised: str, is_away: bool, tmp_path: Path
 ) -> None:
     site = VirtualSite(tmp_path, unsynchronised=unsynchronised)
@@ -47,9 +47,7 @@ def test_a_step_of_the_wall_clock_closes_nothing_deletes_nothing_and_hurries_nob
             wall_ns = clock.wall_ns()
             to_ns = {"a day ahead": wall_ns + DAY_NS, "a day back": wall_ns - DAY_NS, "1970": 1000 * S}[step]
             clock.set_wall_ns(to_ns)
-            clock.synchronised = (
-                False  # so the kernel says after a step, until the time server is heard again
-            )
+            clock.synchronised = False  # as the kernel reports after a step, until the next time sync
             await asyncio.sleep(AFTER_S)
             if is_away:
                 assert subscriber.values == 2 * 10 or subscriber.values < 2 * 13
@@ -69,21 +67,23 @@ def test_a_step_of_the_wall_clock_closes_nothing_deletes_nothing_and_hurries_nob
         assert subscriber.connects == 1 + is_away
 
     run(main())
-    # no burst, no pause: a scan of each unit in each second, before and after
+    # no burst and no pause: each unit is scanned once a second, before and after the step
     for second in range(len(plant.scans_ns) // 2 - 1):
         spent_ns = plant.scans_ns[2 * second + 2] - plant.scans_ns[2 * second]
         assert abs(spent_ns - S) < 50_000_000, f"{spent_ns} between two scans"
     counts = [row["v"]["count"] for row in subscriber.rows]
     assert len(counts) >= 2 * (BEFORE_S + AFTER_S)
-    for own in (counts[0::2], counts[1::2]):
-        assert own == list(range(own[0], own[0] + len(own))), "one is missing, twice or out of order"
-    # times are what the clock said, say what they are worth, and jump once
+    for device_counts in (counts[0::2], counts[1::2]):
+        assert device_counts == list(range(device_counts[0], device_counts[0] + len(device_counts))), (
+            "one is missing, twice or out of order"
+        )
+    # timestamps follow the clock, carry their origin, and jump exactly once
     times_ms = [row["t"] for row in subscriber.rows]
     jumps = [n for n in range(2, len(times_ms)) if abs(times_ms[n] - times_ms[n - 2] - 1000) > 100]
     assert len(jumps) == 2, "each device once"
     before, after = subscriber.rows[: jumps[0]], subscriber.rows[jumps[0] :]
     is_marked = unsynchronised == "mark"
-    # what waited in the journal is dated by the running time of a boot whose clock was right once: no jump
+    # backlogged values are dated from the uptime of a boot whose clock was once correct, so they do not jump
     dated = {"gateway-dated"} if is_marked and is_away else set()
     assert {row["ts"] for row in before} == {"gateway"} | dated
     assert {row["ts"] for row in after} == ({"gateway-unsynchronised"} if is_marked else {"gateway"})

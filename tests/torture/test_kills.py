@@ -1,4 +1,4 @@
-"""The kill campaign in short: the long one is `script/torture --kills 200`."""
+"""A short kill campaign. The long one is `script/torture --kills 200`."""
 
 from __future__ import annotations
 

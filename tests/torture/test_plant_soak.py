@@ -1,4 +1,4 @@
-"""Nine hours of the whole plant in virtual time; a week is `script/torture --plant 7`."""
+"""Nine hours of the whole plant in virtual time. For a week, run `script/torture --plant 7`."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from tests.torture.plant_soak import PlantSoak
 pytestmark = [pytest.mark.simulation, pytest.mark.long, pytest.mark.timeout(1200)]
 
 
-# pynetdicom, the simulated scanner, leaves its socket open where the gateway is not there.
+# pynetdicom, the simulated scanner, leaks its socket when the gateway is down.
 @pytest.mark.filterwarnings(
     "ignore:Exception ignored in. <socket.socket:pytest.PytestUnraisableExceptionWarning"
 )
-def test_outages_of_everything_lose_nothing(tmp_path: Path) -> None:
-    """It is too short to judge growth: history and caches still fill."""
+def test_outages_of_every_component_lose_no_data(tmp_path: Path) -> None:
+    """This run is too short to check for growth: history and caches are still filling."""
     soak = PlantSoak(tmp_path, seed=2, cycle_hours=3)
     soaked = soak.run(cycles=3, say=print)
     assert not soaked.faults, "\n".join(soaked.faults)

@@ -1,4 +1,4 @@
-"""A simulated day with every outage in each two hours; months are `script/torture --soak MONTHS`."""
+"""A simulated day with every outage once in two hours. For months, run `script/torture --soak MONTHS`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.torture.soak import WARM_UP, Sample, Soak, growth
 pytestmark = pytest.mark.simulation
 
 
-def test_six_rounds_of_outages_leave_nothing_behind_and_lose_nothing(tmp_path: Path) -> None:
+def test_six_cycles_of_outages_cause_no_leak_or_loss(tmp_path: Path) -> None:
     soaked = Soak(tmp_path, seed=3, cycle_hours=0.5, scan="30s").run(cycles=6)
     assert not soaked.faults, "\n".join(soaked.faults)
     assert len(soaked.outages) == 8
@@ -20,7 +20,7 @@ def test_six_rounds_of_outages_leave_nothing_behind_and_lose_nothing(tmp_path: P
 
 
 @pytest.mark.long
-def test_a_day_of_outages_leaves_nothing_behind_and_loses_nothing(tmp_path: Path) -> None:
+def test_day_of_outages_causes_no_leak_or_loss(tmp_path: Path) -> None:
     soaked = Soak(tmp_path, seed=3, cycle_hours=2, scan="30s").run(cycles=12)
     print(soaked.line())
     assert not soaked.faults, "\n".join(soaked.faults)
@@ -29,9 +29,9 @@ def test_a_day_of_outages_leaves_nothing_behind_and_loses_nothing(tmp_path: Path
     assert soaked.values > 3_000
 
 
-def test_growth_is_seen() -> None:
+def test_growth_is_detected() -> None:
     flat = [Sample(hour, {"tasks": 9 + hour % 2, "objects": 50_000 + 100 * (hour % 3)}) for hour in range(12)]
     assert growth(flat) == []
     leaking = [Sample(hour, {"tasks": 9 + hour // 2, "objects": 50_000 + 400 * hour}) for hour in range(12)]
-    assert [found.split()[0] for found in growth(leaking)] == ["tasks", "objects"]
+    assert [leak.split()[0] for leak in growth(leaking)] == ["tasks", "objects"]
     assert "too few" in growth(flat[: WARM_UP + 2])[0]

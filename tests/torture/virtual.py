@@ -1,8 +1,9 @@
-"""The production gateway in virtual time: its own runtime, journal, driver and MQTT session, nothing outside.
+"""The production gateway in virtual time: the real runtime, journal, driver and MQTT session, with no
+network.
 
-Devices and broker are at the far ends of links in memory, and can be sent away. What is different from the
-shipped process: the journal's writer and the worker threads do their work in the loop, because a thread would
-not know what time it is, and the HTTP service has nobody to listen to.
+Devices and broker are peers on in-memory links, and can be taken offline. Two things differ from the shipped
+process: the journal's writer and the worker threads run in the event loop, because a thread cannot follow
+virtual time, and the HTTP service accepts no connections.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ GATEWAY: Final = "gw"
 
 
 class SteppingClock(LoopClock):
-    """A wall clock that somebody sets, and whether it is disciplined."""
+    """A wall clock whose time and synchronisation state the test can set."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -47,12 +48,12 @@ class SteppingClock(LoopClock):
         return self.synchronised
 
     def set_wall_ns(self, wall_ns: int) -> None:
-        """As `date --set` does."""
+        """Step the wall clock, like `date --set`."""
         self.step_ns += wall_ns - self.wall_ns()
 
 
 class SmallDisk(RealFileSystem):
-    """The real file system, which now and then has no room. Nothing is synced: nobody pulls this plug."""
+    """The real file system, which the test can make full. Syncs are skipped, as there are no power cuts."""
 
     def __init__(self) -> None:
         self.is_full = False
@@ -64,7 +65,7 @@ class SmallDisk(RealFileSystem):
         return _NoRoom(super().open(path), self)
 
     def sync_directory(self, directory: Path) -> None:
-        """Nobody pulls the plug."""
+        """Do nothing: there are no power cuts."""
 
 
 class _NoRoom:
@@ -80,11 +81,11 @@ class _NoRoom:
         self._inner.append(data)
 
     def fdatasync(self) -> None:
-        """Nobody pulls the plug."""
+        """Do nothing: there are no power cuts."""
 
 
 class LoopJournal(Journal):
-    """Its file work is done in the loop, one commit interval after something was put in."""
+    """A journal that writes in the event loop, one commit interval after an append."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options, writing=Writing.CALLER)
@@ -93,9 +94,9 @@ class LoopJournal(Journal):
         self._commit_timer: asyncio.TimerHandle | None = None
 
     def open(self) -> Recovery:
-        found = super().open()
-        self.commit()  # that a new epoch begins, before anybody asks for what is committed
-        return found
+        recovery = super().open()
+        self.commit()  # commit the new epoch before any reader queries it
+        return recovery
 
     def append(self, *args: Any, **options: Any) -> Group:
         self._commit_soon(self._commit_s)
@@ -111,7 +112,7 @@ class LoopJournal(Journal):
             self._commit_soon(self._commit_s)
 
     def ask(self) -> None:
-        """The loop, which asks, is who would answer."""
+        """Do nothing: the loop that would send the request is also the writer."""
 
     def close(self) -> None:
         if self._commit_timer is not None:
@@ -129,7 +130,7 @@ class LoopJournal(Journal):
 
 
 class LoopWorker(Worker):
-    """Without its thread."""
+    """A worker that runs jobs in the event loop instead of a thread."""
 
     async def run(self, work: Callable[[], T]) -> T:
         await asyncio.sleep(0)
@@ -141,22 +142,22 @@ class LoopWorker(Worker):
         loop = asyncio.get_running_loop()
         try:
             result = work()
-        except Exception as error:  # noqa: BLE001 - handed on, as the thread does
+        except Exception as error:  # noqa: BLE001 - forwarded, as the thread does
             loop.call_soon(failed, error)
         else:
             loop.call_soon(done, result)
 
 
 class Subscriber:
-    """A broker and who listens behind it: takes every message, and judges values."""
+    """A broker and its subscriber in one: it accepts every message and verifies the values."""
 
     def __init__(self, plant: CountingPlc) -> None:
         self.network = Network(self._on_data)
         self.known = Deduplicator(one_message=True)
         self.connects = 0
         self.values = 0
-        self.statuses: list[dict[str, Any]] = []  # the last ones
-        self.rows: list[dict[str, Any]] = []  # where a test keeps them
+        self.statuses: list[dict[str, Any]] = []  # the most recent ones
+        self.rows: list[dict[str, Any]] = []  # filled only if `is_keeping`
         self.is_keeping = False
         self._plant = plant
         self._early: dict[Wire, bytes] = {}
@@ -171,7 +172,7 @@ class Subscriber:
             self._early[wire] = data
 
     def _packet(self, wire: Wire, packet: bytes) -> None:
-        """MQTT 3.1.1 §2.2.1: the packet type is the upper half of the first byte."""
+        """Handle a packet. Its type is the upper half of the first byte (MQTT 3.1.1 §2.2.1)."""
         kind, flags = packet[0] >> 4, packet[0] & 0xF
         if kind == 1:  # CONNECT → CONNACK, §3.2
             self.connects += 1
@@ -187,20 +188,20 @@ class Subscriber:
         elif kind == 12:  # PINGREQ → PINGRESP, §3.13
             wire.feed(b"\xd0\x00")
 
-    def _message(self, topic: str, said: dict[str, Any], *, is_retained: bool) -> None:
+    def _message(self, topic: str, payload: dict[str, Any], *, is_retained: bool) -> None:
         if not topic.startswith("plant/"):
-            self.known.status(GATEWAY, said, is_retained=is_retained)
-            self.statuses[:] = [*self.statuses[-3:], said]
+            self.known.status(GATEWAY, payload, is_retained=is_retained)
+            self.statuses[:] = [*self.statuses[-3:], payload]
             return
-        if not self.known.accept(GATEWAY, topic, said["e"], said["n"], said.get("p", 0)):
+        if not self.known.accept(GATEWAY, topic, payload["e"], payload["n"], payload.get("p", 0)):
             return
         self.values += 1
-        if "count" in said["v"] and said["v"]["count"] is not None:
+        if "count" in payload["v"] and payload["v"]["count"] is not None:
             unit = int(topic.rpartition("/d")[2])
-            assert said["v"]["double"] == 2 * said["v"]["count"] % 65536, said
-            assert said["v"]["count"] <= self._plant.counts[unit], said
+            assert payload["v"]["double"] == 2 * payload["v"]["count"] % 65536, payload
+            assert payload["v"]["count"] <= self._plant.counts[unit], payload
         if self.is_keeping:
-            self.rows.append(said)
+            self.rows.append(payload)
 
 
 class CountingPlc(Plc):
@@ -209,7 +210,7 @@ class CountingPlc(Plc):
     def __init__(self, *units: int) -> None:
         super().__init__(*units)
         self.counts = dict.fromkeys(units, 0)
-        self.scans_ns: list[int] = []  # where a test keeps them
+        self.scans_ns: list[int] = []  # filled only if `is_keeping`
         self.is_keeping = False
 
     def respond(self, unit: int, pdu: bytes) -> bytes:
@@ -218,7 +219,8 @@ class CountingPlc(Plc):
         if pdu[:3] == b"\x03\x00\x00":
             self.counts[unit] += 1
             if self.is_keeping:
-                self.scans_ns.append(asyncio.get_running_loop().now_ns)  # type: ignore[attr-defined]  # virtual
+                # virtual
+                self.scans_ns.append(asyncio.get_running_loop().now_ns)  # type: ignore[attr-defined]
             count = self.counts[unit]
             self.registers[unit] |= {0: count >> 16, 1: count & 0xFFFF, 2: 2 * count % 65536}
         return super().respond(unit, pdu)
@@ -229,7 +231,10 @@ def varint_size(data: bytes) -> int:
 
 
 def packet_size(data: bytes) -> int | None:
-    """MQTT 3.1.1 §2.2.3: seven bits a byte, the lowest first. None while it is not all there."""
+    """Return the size of the packet, or None if its length is incomplete.
+
+    The length has seven bits per byte, least significant first (MQTT 3.1.1 §2.2.3).
+    """
     size = varint_size(data)
     if not size:
         return None
@@ -237,7 +242,7 @@ def packet_size(data: bytes) -> int | None:
 
 
 class _Nobody:
-    """What `create_server` gives: the HTTP service listens and nobody comes."""
+    """A stand-in for the result of `create_server` that never accepts a connection."""
 
     def __init__(self) -> None:
         self.sockets = [self]
@@ -278,7 +283,7 @@ publish:
 
 
 class VirtualSite:
-    """A gateway between a plant of some units and a subscriber."""
+    """A gateway between a simulated PLC with several units and a subscriber."""
 
     def __init__(
         self,
@@ -313,7 +318,7 @@ class VirtualSite:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Gateway]:
-        """The gateway, for the length of a block; stopped in order after it."""
+        """Run the gateway for the duration of the block, then stop it cleanly."""
         loop = asyncio.get_running_loop()
         networks = {PLANT_PORT: self.plant.network, BROKER_PORT: self.subscriber.network}
 
@@ -323,15 +328,17 @@ class VirtualSite:
             network.attempts_ns.clear()
             return await network._connect(factory, host, port, **more)
 
-        async def nobody(*_args: object, sock: socket.socket | None = None, **_more: object) -> _Nobody:
+        async def create_null_server(
+            *_args: object, sock: socket.socket | None = None, **_more: object
+        ) -> _Nobody:
             if sock is not None:
                 sock.close()
             return _Nobody()
 
         stand_ins: dict[str, Any] = {
             "create_connection": connect,
-            "create_server": nobody,
-            "create_unix_server": nobody,
+            "create_server": create_null_server,
+            "create_unix_server": create_null_server,
             "add_signal_handler": lambda *_args: None,
         }
         for name, stand_in in stand_ins.items():
@@ -347,7 +354,7 @@ class VirtualSite:
             assert code == 0
 
     def journal_bytes(self) -> int:
-        """On disk."""
+        """Return the size of the journal on disk."""
         return sum(path.stat().st_size for path in (self.state / "journal").rglob("*.log"))
 
 

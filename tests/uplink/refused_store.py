@@ -1,4 +1,4 @@
-"""A real store of refused messages in virtual time."""
+"""A real store of rejected messages, in virtual time."""
 
 from __future__ import annotations
 

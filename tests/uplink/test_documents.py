@@ -1,4 +1,4 @@
-"""Values as documents of this gateway: they wait while documents are not served."""
+"""Values published as local documents wait while the documents service is unavailable."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.virtual_time import run
 
 
 @pytest.mark.parametrize(("refused", "warnings"), [(1, 0), (TOLD_AFTER + 2, 1)])
-def test_a_start_is_no_trouble_and_a_longer_time_is_told_once(
+def test_brief_unavailability_is_not_logged_and_a_long_one_is_logged_once(
     refused: int, warnings: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     left, stored = [refused], asyncio.Event()
@@ -24,7 +24,7 @@ def test_a_start_is_no_trouble_and_a_longer_time_is_told_once(
     async def accept(_topic: bytes, _payload: bytes) -> None:
         left[0] -= 1
         if left[0] >= 0:
-            raise StorageError("documents are not served now")
+            raise StorageError("documents are not being accepted at the moment")
         stored.set()
 
     async def go() -> None:
@@ -37,8 +37,10 @@ def test_a_start_is_no_trouble_and_a_longer_time_is_told_once(
             retain=False,
             live_first=False,
         )
-        writer = DocumentsWriter("docs", SimpleNamespace(accept_document=accept))  # type: ignore[arg-type]  # as here
-        writer.connect(SimpleNamespace(lanes=[[outbox]], routes=lambda _stream, _layout: (route,)))  # type: ignore[arg-type]  # as here
+        # as here
+        writer = DocumentsWriter("docs", SimpleNamespace(accept_document=accept))  # type: ignore[arg-type]
+        # as here
+        writer.connect(SimpleNamespace(lanes=[[outbox]], routes=lambda _stream, _layout: (route,)))  # type: ignore[arg-type]
         task = asyncio.ensure_future(writer.run())
         await stored.wait()
         await asyncio.sleep(0.1)

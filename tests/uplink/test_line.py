@@ -1,4 +1,4 @@
-"""How much may be under way on a line, and how often it is asked for a round trip."""
+"""The send window of a network link, and how often its round-trip time is probed."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ BURST_BYTES = 6_500  # five devices with a hundred values each
 
 
 def rounds_in_bursts(line: Line, *, took_ms: int, bursts: int) -> int:
-    """Send bursts, message by message as there is room; how many round trips were asked for."""
+    """Send bursts message by message as the window allows, and return the number of round-trip probes."""
     now_ns = count = 0
     for _ in range(bursts):
         left = BURST_BYTES
         while left > 0:
-            room = line.room_bytes()
-            while left > 0 and room > 0:
+            free_bytes = line.room_bytes()
+            while left > 0 and free_bytes > 0:
                 line.sent(1_300, now_ns, messages=1)
-                left, room = left - 1_300, room - 1_300
+                left, free_bytes = left - 1_300, free_bytes - 1_300
             if line.wants_mark:
                 count += 1
                 line.mark(now_ns)
@@ -32,7 +32,7 @@ def rounds_in_bursts(line: Line, *, took_ms: int, bursts: int) -> int:
     return count
 
 
-def test_a_quick_line_is_soon_asked_for_no_more_round_trips() -> None:
+def test_fast_link_soon_needs_no_more_round_trip_probes() -> None:
     line = Line()
     line.begin(MS)
     assert 0 < rounds_in_bursts(line, took_ms=1, bursts=10) < 20
@@ -43,14 +43,12 @@ def test_a_quick_line_is_soon_asked_for_no_more_round_trips() -> None:
 @pytest.mark.parametrize(
     ("bytes_per_s", "at_once_bytes"), [(100_000_000, AT_ONCE_BYTES_MAX), (15_000, AT_ONCE_BYTES)]
 )
-def test_more_is_handed_over_at_once_where_the_line_takes_much_more(
-    bytes_per_s: int, at_once_bytes: int
-) -> None:
+def test_write_size_grows_on_a_fast_link(bytes_per_s: int, at_once_bytes: int) -> None:
     line, now_ns = Line(), 0
     line.begin(MS)
     for _ in range(100):
-        while (room := line.room_bytes()) > 0:
-            line.sent(room, now_ns, messages=1)
+        while (free_bytes := line.room_bytes()) > 0:
+            line.sent(free_bytes, now_ns, messages=1)
         line.mark(now_ns)
         now_ns += MS + line.under_way_bytes * 1_000 * MS // bytes_per_s
         line.returned(now_ns)
@@ -58,7 +56,7 @@ def test_more_is_handed_over_at_once_where_the_line_takes_much_more(
 
 
 @pytest.mark.parametrize("took_ms", [1_600, 5_000])
-def test_a_slow_line_gets_no_larger_window(took_ms: int) -> None:
+def test_window_does_not_grow_on_a_slow_link(took_ms: int) -> None:
     line = Line()
     line.begin(100 * MS)
     before = line.window_bytes
@@ -67,16 +65,16 @@ def test_a_slow_line_gets_no_larger_window(took_ms: int) -> None:
 
 
 @pytest.mark.parametrize(("bytes_per_s", "wait_ms"), [(2_500_000, 500), (250_000, 500), (2_500, 2_000)])
-def test_under_way_is_what_keeps_a_line_busy_and_little_more(bytes_per_s: int, wait_ms: int) -> None:
-    """A line that suddenly gets slow has to carry all of it before the next alarm."""
+def test_window_keeps_the_link_busy_with_little_excess(bytes_per_s: int, wait_ms: int) -> None:
+    """If the link suddenly slows down, the next alarm must wait for everything in flight."""
     line, latency_ns = Line(), 50 * MS
     line.begin(latency_ns)
     now_ns = free_ns = 0
-    coming: deque[int] = deque()  # when round trips are back
+    coming: deque[int] = deque()  # completion times of the round trips
     for _ in range(20_000):
-        while (room := line.room_bytes()) > 0:
-            line.sent(room, now_ns, messages=1)
-            free_ns = max(free_ns, now_ns) + room * 1_000 * MS // bytes_per_s
+        while (free_bytes := line.room_bytes()) > 0:
+            line.sent(free_bytes, now_ns, messages=1)
+            free_ns = max(free_ns, now_ns) + free_bytes * 1_000 * MS // bytes_per_s
             if line.wants_mark:
                 line.mark(now_ns)
                 coming.append(free_ns + latency_ns)
@@ -87,20 +85,20 @@ def test_under_way_is_what_keeps_a_line_busy_and_little_more(bytes_per_s: int, w
 
 
 @pytest.mark.parametrize("latency_ms", [20, 100, 300, 600])
-def test_a_broker_that_holds_answers_back_leaves_no_line_idle(latency_ms: int) -> None:
-    """With Nagle's algorithm it sends the next ones when ours has acknowledged the last, 40 ms late."""
+def test_link_stays_busy_if_the_broker_delays_its_responses(latency_ms: int) -> None:
+    """With Nagle's algorithm, the broker sends the next responses only after our ACK, which is 40 ms late."""
     line, latency_ns, bytes_per_s = Line(), latency_ms * MS, 2_500_000
     line.begin(latency_ns)
     now_ns = free_ns = sent_bytes = back_ns = 0
-    coming: deque[int] = deque()  # when round trips are back
+    coming: deque[int] = deque()  # completion times of the round trips
     while now_ns < 300_000 * MS:
-        while (room := line.room_bytes()) > 0:
-            line.sent(room, now_ns, messages=1)
-            sent_bytes += room
-            free_ns = max(free_ns, now_ns) + room * 1_000 * MS // bytes_per_s
+        while (free_bytes := line.room_bytes()) > 0:
+            line.sent(free_bytes, now_ns, messages=1)
+            sent_bytes += free_bytes
+            free_ns = max(free_ns, now_ns) + free_bytes * 1_000 * MS // bytes_per_s
             if line.wants_mark:
                 line.mark(now_ns)
-                if free_ns + latency_ns > back_ns:  # else it comes together with the one before
+                if free_ns + latency_ns > back_ns:  # otherwise it arrives with the previous one
                     back_ns = max(free_ns + latency_ns, back_ns + latency_ns + 40 * MS)
                 coming.append(back_ns)
         now_ns = max(now_ns, coming.popleft())

@@ -1,10 +1,10 @@
-"""Home Assistant itself with its MQTT integration alone, asked line by line, in an environment of its own.
+"""Run Home Assistant with only its MQTT integration, in a separate environment.
 
     python home.py FOLDER PORT
 
-Once it listens to the broker on that port it answers each line with a line of JSON: `states`, what it shows
-by entity; `log`, what its MQTT integration and what that uses complained about; and
-`call DOMAIN SERVICE {data}`, as if somebody had pressed a button.
+Once connected to the broker on that port, it responds to each input line with a line of JSON. `states`
+returns the state of each entity, `log` returns the warnings of the integration and its dependencies, and
+`call DOMAIN SERVICE {data}` calls a service as a button press would.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from homeassistant import bootstrap, config_entries, loader
 from homeassistant.core import HomeAssistant
 from homeassistant.setup import async_setup_component
 
-NOT_NEEDED = {"file_upload", "http"}  # what the MQTT integration has its dialogs for
+NOT_NEEDED = {"file_upload", "http"}  # needed only for the MQTT integration's dialogs
 
 
 class Complaints(logging.Handler):
@@ -35,34 +35,34 @@ class Complaints(logging.Handler):
 async def main(folder: str, port: int) -> None:
     complaints = Complaints()
     logging.getLogger().addHandler(complaints)
-    home = HomeAssistant(folder)
-    home.config.skip_pip = True
-    home.config_entries = config_entries.ConfigEntries(home, {})
-    loader.async_setup(home)
-    await bootstrap.async_load_base_functionality(home)
-    home.config.components |= NOT_NEEDED
+    hass = HomeAssistant(folder)
+    hass.config.skip_pip = True
+    hass.config_entries = config_entries.ConfigEntries(hass, {})
+    loader.async_setup(hass)
+    await bootstrap.async_load_base_functionality(hass)
+    hass.config.components |= NOT_NEEDED
     broker = config_entries.ConfigEntry(
         version=1, minor_version=1, domain="mqtt", title="mqtt", source="user",
         data={"broker": "127.0.0.1", "port": port, "discovery": True},
     )  # fmt: skip
-    home.config_entries._entries[broker.entry_id] = broker
-    await async_setup_component(home, "mqtt", {})
+    hass.config_entries._entries[broker.entry_id] = broker
+    await async_setup_component(hass, "mqtt", {})
     assert broker.state is config_entries.ConfigEntryState.LOADED, broker
-    await home.async_start()
-    complaints.lines.clear()  # of platforms that nothing here is about, and whose libraries are not there
+    await hass.async_start()
+    complaints.lines.clear()  # ignore unrelated platforms whose libraries are missing
     while line := (await asyncio.to_thread(sys.stdin.readline)).strip():
-        await home.async_block_till_done()
-        question, _, rest = line.partition(" ")
-        answer: object = None
-        if question == "states":
-            answer = {one.entity_id: one.state for one in home.states.async_all()}
-        elif question == "log":
-            answer = complaints.lines
+        await hass.async_block_till_done()
+        command, _, rest = line.partition(" ")
+        response: object = None
+        if command == "states":
+            response = {entity.entity_id: entity.state for entity in hass.states.async_all()}
+        elif command == "log":
+            response = complaints.lines
         else:
             domain, service, data = rest.split(" ", 2)
-            await home.services.async_call(domain, service, json.loads(data), blocking=True)
-        print(json.dumps(answer, default=str), flush=True)
-    await home.async_stop(force=True)
+            await hass.services.async_call(domain, service, json.loads(data), blocking=True)
+        print(json.dumps(response, default=str), flush=True)
+    await hass.async_stop(force=True)
 
 
 Path(sys.argv[1], "configuration.yaml").write_text("{}\n")

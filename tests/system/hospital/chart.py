@@ -1,4 +1,4 @@
-"""Read FHIR resources as a clinical application would, and state their content as the model's facts."""
+"""Read FHIR resources as a clinical application would, and express their content as the model's facts."""
 
 from __future__ import annotations
 
@@ -31,35 +31,37 @@ class Chart:
         }
         return Counter(
             fact
-            for one in self.resources.values()
-            if one["resourceType"] in readers and one.get("status") not in WITHDRAWN
-            for fact in readers[one["resourceType"]](one)
+            for resource in self.resources.values()
+            if resource["resourceType"] in readers and resource.get("status") not in WITHDRAWN
+            for fact in readers[resource["resourceType"]](resource)
         )
 
     def edited(self, edit: Edit) -> tuple[Resource, str]:
         """Return a resource as the other system writes it, and its Type/id."""
         type_, number = ("Encounter", edit.visit) if edit.visit else ("Patient", edit.patient)
         ((path, resource),) = [
-            (path, one)
-            for path, one in self.resources.items()
-            if one["resourceType"] == type_ and self._number(one) == number
+            (path, candidate)
+            for path, candidate in self.resources.items()
+            if candidate["resourceType"] == type_ and self._number(candidate) == number
         ]
         if edit.field == "born":
             return {**resource, "birthDate": f"{edit.value[:4]}-{edit.value[4:6]}-{edit.value[6:]}"}, path
         return {**resource, ORGANIZATION[type_]: {"display": edit.value}}, path
 
     def _number(self, resource: Resource) -> str:
-        values = [one.get("value", "") for one in resource.get("identifier", ())]
-        return "+".join(one.removeprefix(self.prefix) for one in values if one.startswith(self.prefix))
+        values = [identifier.get("value", "") for identifier in resource.get("identifier", ())]
+        return "+".join(value.removeprefix(self.prefix) for value in values if value.startswith(self.prefix))
 
     def _successor(self, patient: Resource) -> Resource | None:
-        links = [one["other"]["reference"] for one in patient.get("link", ()) if one["type"] == "replaced-by"]
+        links = [
+            link["other"]["reference"] for link in patient.get("link", ()) if link["type"] == "replaced-by"
+        ]
         return self.resources[links[0]] if links else None
 
     def _subject(self, resource: Resource) -> str:
         """Return the patient's current number. R4 lets references to a merged patient stay."""
         patient = self.resources[resource["subject"]["reference"]]
-        for _ in self.resources:  # bounded, in case the links form a circle
+        for _ in self.resources:  # bounded, in case the links form a cycle
             if (successor := self._successor(patient)) is None:
                 break
             patient = successor
@@ -73,33 +75,43 @@ class Chart:
         yield "patient", number
         fields = {
             "name": [
-                "^".join([one.get("family", ""), *one.get("given", ())]) for one in patient.get("name", ())
+                "^".join([human_name.get("family", ""), *human_name.get("given", ())])
+                for human_name in patient.get("name", ())
             ],
-            "born": [one.replace("-", "") for one in _listed(patient, "birthDate")],
-            "sex": [one[0].upper() for one in _listed(patient, "gender")],
+            "born": [value.replace("-", "") for value in _listed(patient, "birthDate")],
+            "sex": [value[0].upper() for value in _listed(patient, "gender")],
             "address": [
-                f"{' '.join(one.get('line', ()))}^^{one.get('city')}" for one in patient.get("address", ())
+                f"{' '.join(address.get('line', ()))}^^{address.get('city')}"
+                for address in patient.get("address", ())
             ],
-            "phone": [one.get("value") for one in patient.get("telecom", ())],
-            "organization": [one["display"] for one in _listed(patient, ORGANIZATION["Patient"])],
+            "phone": [telecom.get("value") for telecom in patient.get("telecom", ())],
+            "organization": [
+                organization["display"] for organization in _listed(patient, ORGANIZATION["Patient"])
+            ],
         }
-        yield from (("patient", number, name, one) for name, values in fields.items() for one in values)
+        yield from (("patient", number, name, value) for name, values in fields.items() for value in values)
 
     def _visit(self, visit: Resource) -> Iterator[Fact]:
         number, period = self._number(visit), visit.get("period", {})
         yield "visit", number, self._subject(visit), visit["status"]
-        beds = [one["location"] for one in visit.get("location", ()) if one.get("status") != "completed"]
+        beds = [
+            location["location"]
+            for location in visit.get("location", ())
+            if location.get("status") != "completed"
+        ]
         fields = {
-            "start": [_minute(one) for one in _listed(period, "start")],
-            "end": [_minute(one) for one in _listed(period, "end")],
-            "bed": [one.get("display", "").replace(" ", "^") for one in beds],
+            "start": [_minute(value) for value in _listed(period, "start")],
+            "end": [_minute(value) for value in _listed(period, "end")],
+            "bed": [location.get("display", "").replace(" ", "^") for location in beds],
             "doctor": [
-                one.get("individual", {}).get("identifier", {}).get("value")
-                for one in visit.get("participant", ())
+                participant.get("individual", {}).get("identifier", {}).get("value")
+                for participant in visit.get("participant", ())
             ],
-            "organization": [one["display"] for one in _listed(visit, ORGANIZATION["Encounter"])],
+            "organization": [
+                organization["display"] for organization in _listed(visit, ORGANIZATION["Encounter"])
+            ],
         }
-        yield from (("visit", number, name, one) for name, values in fields.items() for one in values)
+        yield from (("visit", number, name, value) for name, values in fields.items() for value in values)
 
     def _report(self, report: Resource) -> Iterator[Fact]:
         heading = (self._subject(report), self._number(report), _minute(report.get("effectiveDateTime")))
@@ -112,7 +124,9 @@ class Chart:
     def _result(self, result: Resource) -> Iterator[Fact]:
         code, minute = result["code"]["coding"][0]["code"], _minute(result.get("effectiveDateTime"))
         unit = result.get("valueQuantity", {}).get("unit", "")
-        flag = "".join(one["coding"][0]["code"] for one in result.get("interpretation", ()))
+        flag = "".join(
+            interpretation["coding"][0]["code"] for interpretation in result.get("interpretation", ())
+        )
         for line in _lines(result):
             yield "result", self._subject(result), code, minute, result["status"], line, unit, flag
 
@@ -122,7 +136,7 @@ def _listed(node: Resource, key: str) -> list[Any]:
 
 
 def _lines(result: Resource) -> list[str]:
-    """The lines of a text can be in one Observation or in several."""
+    """Return the lines of a result's value. A text can be in one Observation or spread over several."""
     if "valueQuantity" in result:
         return [str(result["valueQuantity"].get("value"))]
     return result.get("valueString", "").split("\n")

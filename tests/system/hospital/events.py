@@ -63,7 +63,7 @@ class Oru:
     @property
     def status(self) -> str:
         """OBR-25 (table 0123)."""
-        statuses = {one.status for one in self.observations}
+        statuses = {observation.status for observation in self.observations}
         return "C" if statuses & {"C", "D", "W"} else "P" if "P" in statuses else "F"
 
 
@@ -87,7 +87,7 @@ class Edit:
 
 @dataclass(frozen=True)
 class Failure:
-    """What happens to the next message while the gateway delivers it."""
+    """A failure that is injected while the gateway delivers the next message."""
 
     kind: Literal["stop", "kill", "lost answer"]
 
@@ -105,9 +105,9 @@ def segment(name: str, fields: dict[int, str]) -> str:
 
 
 def encode(message: Message, *, prefix: str, control_id: int, minute: float) -> str:
-    """Return the message as sent at `minute`; an `Adt` is sent when it happens.
+    """Return the message as sent at `minute`. An `Adt` is sent at its own time.
 
-    `prefix` keeps its numbers apart from those of other histories.
+    `prefix` distinguishes its identifiers from those of other histories.
     """
 
     def number(text: str) -> str:
@@ -141,18 +141,18 @@ def _results(oru: Oru, prefix: str) -> list[str]:
         25: oru.status,
     }
     segments = [segment("OBR", obr)]
-    for one in oru.observations:
-        for row, line in enumerate(one.lines or ("",), 1):
+    for observation in oru.observations:
+        for row, line in enumerate(observation.lines or ("",), 1):
             obx = {
                 1: str(len(segments)),
-                2: "NM" if one.unit else "TX",
-                3: f"{one.code}^{one.text}^LN",
-                4: str(row) if one.has_sub_ids else "",
+                2: "NM" if observation.unit else "TX",
+                3: f"{observation.code}^{observation.text}^LN",
+                4: str(row) if observation.has_sub_ids else "",
                 5: line,
-                6: one.unit if line else "",
-                8: one.flag,
-                11: one.status,
-                14: "" if one.minute is None else timestamp(one.minute),
+                6: observation.unit if line else "",
+                8: observation.flag,
+                11: observation.status,
+                14: "" if observation.minute is None else timestamp(observation.minute),
             }
             segments.append(segment("OBX", obx))
     return segments

@@ -29,28 +29,30 @@ class HapiServer(Server):
         self._port = port
         self.begin()
 
-    def process(self, asked: Asked) -> Said:
+    def process(self, request: Asked) -> Said:
         with closing(http.client.HTTPConnection(LOOPBACK, self._port, timeout=patience(60))) as connection:
-            connection.request(asked.method, asked.target, asked.body or None, asked.headers)
+            connection.request(request.method, request.target, request.body or None, request.headers)
             response = connection.getresponse()
             body = response.read()
-        headers = tuple(one for one in response.getheaders() if one[0].lower() in {"etag", "location"})
+        headers = tuple(
+            header for header in response.getheaders() if header[0].lower() in {"etag", "location"}
+        )
         return Said(response.status, json.loads(body) if body else None, headers)
 
     def store(self, resource: Resource, path: str) -> None:
-        said = self.process(Asked("PUT", f"{BASE}/{path}", HEADERS, json.dumps(resource).encode()))
-        assert said.status == 200, said
+        response = self.process(Asked("PUT", f"{BASE}/{path}", HEADERS, json.dumps(resource).encode()))
+        assert response.status == 200, response
 
     def read(self) -> dict[str, Resource]:
-        return {f"{type_}/{one['id']}": one for type_ in TYPES for one in self._search(type_)}
+        return {f"{type_}/{resource['id']}": resource for type_ in TYPES for resource in self._search(type_)}
 
     def _search(self, type_: str) -> Iterator[Resource]:
         targets = [f"{BASE}/{type_}?_lastUpdated=gt{self._since}&_count=50"]
         while targets:
-            said = self.process(Asked("GET", targets[0], {**HEADERS, "cache-control": "no-cache"}, b""))
-            assert said.status == 200, said
-            yield from (entry["resource"] for entry in said.body.get("entry", ()))
-            links = [urlsplit(link["url"]) for link in said.body["link"] if link["relation"] == "next"]
+            response = self.process(Asked("GET", targets[0], {**HEADERS, "cache-control": "no-cache"}, b""))
+            assert response.status == 200, response
+            yield from (entry["resource"] for entry in response.body.get("entry", ()))
+            links = [urlsplit(link["url"]) for link in response.body["link"] if link["relation"] == "next"]
             targets = [f"{link.path}?{link.query}" for link in links]
 
     def begin(self) -> None:

@@ -49,7 +49,7 @@ class Generator:
         self.serial = 0  # makes every value different, so that a stale one is noticed
 
     def history(self, steps: int, *, failures: Sequence[Failure] = ()) -> list[Event]:
-        """Return `steps` steps of every kind, with the `failures` at random places."""
+        """Return `steps` steps of every kind, with the `failures` at random positions."""
         weights = {
             self.admit: 3, self.change_visit: 6, self.late: 3, self.edit: 2, self.merge: 1, self.result: 6,
             self.reuse: 2, self.correct: 5, self.correct_time: 3, self.delete: 2, self.finalise: 3,
@@ -173,19 +173,22 @@ class Generator:
     def report(self, statuses: str) -> tuple[Report, list[Observation]]:
         """Pick a report and some of its observations that have one of these statuses."""
         report = self.pick(self.model.reports)
-        return report, self.some(one for one in report.results.values() if one.status in statuses)
+        return report, self.some(
+            observation for observation in report.results.values() if observation.status in statuses
+        )
 
     def correct(self) -> list[Event]:
         report, named = self.report("FC")
         text = self.pick(["Result", "Result", "Revised result"])
-        return [about(report, [self.measured(replace(one, text=text), "C") for one in named])]
+        return [about(report, [self.measured(replace(observation, text=text), "C") for observation in named])]
 
     def correct_time(self) -> list[Event]:
         report, named = self.report("FC")
         if self.pick([False, True]):  # OBX-14 alone
             return [about(report, [replace(named[0], status="C", minute=self.minute)])]
         moved = [
-            replace(one, status="C", minute=one.minute and self.minute) for one in report.results.values()
+            replace(observation, status="C", minute=observation.minute and self.minute)
+            for observation in report.results.values()
         ]
         return [replace(about(report, moved), minute=self.minute)]
 
@@ -198,10 +201,14 @@ class Generator:
         if self.pick([False, True]):  # U: final, without sending the values again
             return [
                 about(
-                    report, [replace(one, status="U", lines=("",) * len(one.lines), flag="") for one in named]
+                    report,
+                    [
+                        replace(observation, status="U", lines=("",) * len(observation.lines), flag="")
+                        for observation in named
+                    ],
                 )
             ]
-        return [about(report, [self.measured(one, "F") for one in named])]
+        return [about(report, [self.measured(observation, "F") for observation in named])]
 
     def add(self) -> list[Event]:
         """More results of a sample arrive, or a deleted one is measured again."""
@@ -221,6 +228,6 @@ def about(report: Report, observations: Iterable[Observation]) -> Oru:
 
 
 def with_failures(seed: int) -> list[Event]:
-    """Return a history in which the gateway is stopped, is killed, and loses an answer of the server."""
+    """Return a history in which the gateway is stopped, is killed, and loses a response from the server."""
     failures = [Failure("stop"), Failure("kill"), Failure("lost answer")]
     return Generator(seed).history(STEPS // 2, failures=failures)

@@ -1,4 +1,4 @@
-"""What a hospital's records must say after a history.
+"""A model of what a hospital's records must contain after a history.
 
 The rules come from HL7 v2.5: 2.5.3 (empty and null fields), chapter 3 (visits and merges), and 7.4.2.11
 (table 0085). The model imports nothing from the gateway and does not know how it identifies resources.
@@ -28,7 +28,7 @@ def require(condition: object) -> None:
 @dataclass
 class Visit:
     patient: str
-    minute: int  # of the latest event
+    minute: int  # time of the latest event
     fields: dict[str, Any] = field(default_factory=dict)
 
 
@@ -93,7 +93,10 @@ class Model:
         for record in (*self.visits.values(), *self.reports):
             if record.patient == merge.old:
                 record.patient = merge.patient
-        require(len({(one.patient, one.sample, one.minute) for one in self.reports}) == len(self.reports))
+        require(
+            len({(report.patient, report.sample, report.minute) for report in self.reports})
+            == len(self.reports)
+        )
 
     def _oru(self, oru: Oru) -> None:
         self.patients.setdefault(oru.patient, {})
@@ -116,7 +119,9 @@ class Model:
                 report.results[new.code] = replace(old, status="F") if new.status == "U" else new
 
     def _uses(self, oru: Oru) -> list[Report]:
-        return [one for one in self.reports if (one.patient, one.sample) == (oru.patient, oru.sample)]
+        return [
+            report for report in self.reports if (report.patient, report.sample) == (oru.patient, oru.sample)
+        ]
 
     def _report(self, oru: Oru) -> Report:
         """Find the report that a message is about, move it to a corrected time, or start a new one."""
@@ -128,7 +133,10 @@ class Model:
             self.reports.append(Report(oru.patient, oru.sample, oru.minute))
             return self.reports[-1]
         require(len(uses) == 1)
-        require({one.code for one in oru.observations if one.status == "C"} == set(uses[0].results))
+        require(
+            {observation.code for observation in oru.observations if observation.status == "C"}
+            == set(uses[0].results)
+        )
         uses[0].minute = oru.minute
         return uses[0]
 
@@ -146,18 +154,29 @@ class Model:
             heading = (report.patient, report.sample, report.minute)
             if report.results:
                 facts.append(("report", *heading))
-            for one in report.results.values():
-                minute = report.minute if one.minute is None else one.minute
-                for line in one.lines:
-                    status = STATUSES[one.status]
+            for observation in report.results.values():
+                minute = report.minute if observation.minute is None else observation.minute
+                for line in observation.lines:
+                    status = STATUSES[observation.status]
                     facts.append(
-                        ("result", report.patient, one.code, minute, status, line, one.unit, one.flag)
+                        (
+                            "result",
+                            report.patient,
+                            observation.code,
+                            minute,
+                            status,
+                            line,
+                            observation.unit,
+                            observation.flag,
+                        )
                     )
                     facts.append(("in report", *heading, line))
         return Counter(facts)
 
     def optional_facts(self) -> Counter[Fact]:
-        """A report whose results were all deleted may stay or go."""
+        """Return the facts that may be present or absent: reports whose results were all deleted."""
         return Counter(
-            ("report", one.patient, one.sample, one.minute) for one in self.reports if not one.results
+            ("report", report.patient, report.sample, report.minute)
+            for report in self.reports
+            if not report.results
         )

@@ -1,4 +1,7 @@
-"""FHIR R4 servers that another system also writes to, and one in memory ("RESTful API" and "Search")."""
+"""A base class for FHIR R4 servers that another system also writes to, and an in-memory server.
+
+The latter follows the "RESTful API" and "Search" pages of the standard.
+"""
 
 from __future__ import annotations
 
@@ -25,28 +28,31 @@ class RequestError(Exception):
 
 
 class Server(ABC):
-    """Pass `answer` to `fhir_servers.serving`."""
+    """A FHIR server with hooks for concurrent writes and lost responses.
+
+    Pass `answer` to `fhir_servers.serving`.
+    """
 
     def __init__(self) -> None:
         self.before_write: list[Callable[[], None]] = []  # each is called once, when the next write arrives
-        self.loses_answer = False  # to the next write
+        self.loses_answer = False  # drop the response to the next write
         self.errors: list[str] = []
 
-    def answer(self, asked: Asked) -> Said:
-        is_write = any(entry["request"]["method"] != "GET" for entry in _entries(asked))
+    def answer(self, request: Asked) -> Said:
+        is_write = any(entry["request"]["method"] != "GET" for entry in _entries(request))
         while is_write and self.before_write:
             self.before_write.pop(0)()
-        said = self.process(asked)
-        if said.status >= 400:
-            self.errors.append(f"{said.status} {said.body}")
+        response = self.process(request)
+        if response.status >= 400:
+            self.errors.append(f"{response.status} {response.body}")
         elif is_write and self.loses_answer:
             self.loses_answer = False
             return CUT
-        return said
+        return response
 
     @abstractmethod
-    def process(self, asked: Asked) -> Said:
-        """Carry out a request of the gateway."""
+    def process(self, request: Asked) -> Said:
+        """Execute a request from the gateway."""
 
     @abstractmethod
     def store(self, resource: Resource, path: str) -> None:
@@ -58,23 +64,23 @@ class Server(ABC):
 
     @abstractmethod
     def begin(self) -> None:
-        """Leave the resources of earlier histories behind."""
+        """Start a new history, hiding the resources of earlier ones."""
 
 
-def _entries(asked: Asked) -> list[Resource]:
+def _entries(http_request: Asked) -> list[Resource]:
     """Return the entries of a Bundle, or any other request as one entry."""
     request = {
-        "method": asked.method,
-        "url": asked.target.removeprefix(BASE).lstrip("/"),
-        "ifMatch": asked.headers.get("if-match"),
-        "ifNoneExist": asked.headers.get("if-none-exist"),
+        "method": http_request.method,
+        "url": http_request.target.removeprefix(BASE).lstrip("/"),
+        "ifMatch": http_request.headers.get("if-match"),
+        "ifNoneExist": http_request.headers.get("if-none-exist"),
     }
-    resource = json.loads(asked.body) if asked.body else None
+    resource = json.loads(http_request.body) if http_request.body else None
     return [{"request": request, "resource": resource}] if request["url"] else resource["entry"]
 
 
 class MemoryServer(Server):
-    """A strict server. Anything that is not implemented is answered with 400."""
+    """A strict in-memory server. It responds with 400 to anything that is not implemented."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -82,16 +88,16 @@ class MemoryServer(Server):
         self._ids = count(1)
         self._base = ""
 
-    def process(self, asked: Asked) -> Said:
-        self._base = f"http://{asked.headers['host']}{BASE}"
+    def process(self, request: Asked) -> Said:
+        self._base = f"http://{request.headers['host']}{BASE}"
         try:
-            responses = self._transaction(_entries(asked))
+            responses = self._transaction(_entries(request))
         except RequestError as error:
             return Said(
                 error.status, outcome("conflict" if error.status == 412 else "processing", str(error))
             )
-        if asked.target.rstrip("/") == BASE:
-            type_ = f"{asked.resource['type']}-response"
+        if request.target.rstrip("/") == BASE:
+            type_ = f"{request.resource['type']}-response"
             return Said(200, {"resourceType": "Bundle", "type": type_, "entry": responses})
         return Said(int(responses[0]["response"]["status"]), responses[0].get("resource"))
 
@@ -127,12 +133,12 @@ class MemoryServer(Server):
         responses = []
         for entry, (path, _) in zip(entries, targets, strict=True):
             is_search = entry["request"]["method"] == "GET" and not path
-            found = self._page(entry["request"]["url"]) if is_search else self.resources.get(path)
+            result = self._page(entry["request"]["url"]) if is_search else self.resources.get(path)
             response = {"status": "201" if path in self.resources and path not in existed else "200"}
             if path in self.resources:
-                version = found["meta"]["versionId"]
+                version = result["meta"]["versionId"]
                 response |= {"location": f"{path}/_history/{version}", "etag": f'W/"{version}"'}
-            responses.append({"response": response, **({"resource": found} if found else {})})
+            responses.append({"response": response, **({"resource": result} if result else {})})
         return responses
 
     def _target(self, entry: Resource) -> tuple[str, bool]:
@@ -147,12 +153,12 @@ class MemoryServer(Server):
             return path if "/" in path else "", False
         if "/" not in path:
             condition = request.get("ifNoneExist") if method == "POST" else query
-            found = self._search(path, parse_qsl(condition)) if condition else []
-            if len(found) > 1:
+            matches = self._search(path, parse_qsl(condition)) if condition else []
+            if len(matches) > 1:
                 raise RequestError(412, f"several resources match {path}?{condition}")
-            if found and method == "POST":
-                return found[0], False
-            path = found[0] if found else f"{path}/{next(self._ids)}"
+            if matches and method == "POST":
+                return matches[0], False
+            path = matches[0] if matches else f"{path}/{next(self._ids)}"
         elif method == "PUT" and entry["resource"].get("id") != path.partition("/")[2]:
             raise RequestError(400, f"the id in the body is not that of {path}")
         version = self.resources.get(path, {}).get("meta", {}).get("versionId")
@@ -163,33 +169,35 @@ class MemoryServer(Server):
     def _resolved(self, node: Any, names: dict[str, str]) -> Any:
         """Replace references to other entries, and conditional references, with Type/id."""
         if isinstance(node, list):
-            return [self._resolved(one, names) for one in node]
+            return [self._resolved(child, names) for child in node]
         if not isinstance(node, dict):
             return node
-        node = {key: self._resolved(one, names) for key, one in node.items()}
-        if any(one in (None, "", [], {}) for one in node.values()):
+        node = {key: self._resolved(child, names) for key, child in node.items()}
+        if any(child in (None, "", [], {}) for child in node.values()):
             raise RequestError(400, f"an element is empty: {node}")
         reference = node.get("reference")
         if isinstance(reference, str):
             type_, _, query = reference.partition("?")
-            found = self._search(type_, parse_qsl(query)) if query else [names.get(reference, reference)]
-            if len(found) != 1 or not (found[0] in self.resources or found[0] in names.values()):
+            matches = self._search(type_, parse_qsl(query)) if query else [names.get(reference, reference)]
+            if len(matches) != 1 or not (matches[0] in self.resources or matches[0] in names.values()):
                 raise RequestError(400, f"{reference} cannot be resolved")
-            node["reference"] = found[0]
+            node["reference"] = matches[0]
         return node
 
     def _page(self, url: str) -> Resource:
         type_, _, query = url.partition("?")
-        parameters = [one for one in parse_qsl(query) if one[0] not in {"_count", "_offset"}]
+        parameters = [
+            parameter for parameter in parse_qsl(query) if parameter[0] not in {"_count", "_offset"}
+        ]
         offset = int(dict(parse_qsl(query)).get("_offset", 0))
-        found = self._search(type_, parameters)
-        page = {"resourceType": "Bundle", "type": "searchset", "total": len(found)}
-        if found:
+        matches = self._search(type_, parameters)
+        page = {"resourceType": "Bundle", "type": "searchset", "total": len(matches)}
+        if matches:
             page["entry"] = [
                 {"fullUrl": f"{self._base}/{path}", "resource": deepcopy(self.resources[path])}
-                for path in found[offset : offset + PAGE]
+                for path in matches[offset : offset + PAGE]
             ]
-        if offset + PAGE < len(found):
+        if offset + PAGE < len(matches):
             rest = urlencode([*parameters, ("_offset", offset + PAGE)])
             page["link"] = [{"relation": "next", "url": f"{self._base}/{type_}?{rest}"}]
         return page
@@ -206,12 +214,18 @@ class MemoryServer(Server):
 def _index(resource: Resource, name: str) -> set[str]:
     """Return the search values that match a resource."""
     if name == "identifier":
-        pairs = [(one.get("system", ""), one.get("value", "")) for one in resource.get("identifier", ())]
+        pairs = [
+            (identifier.get("system", ""), identifier.get("value", ""))
+            for identifier in resource.get("identifier", ())
+        ]
         return {text for system, value in pairs for text in (f"{system}|{value}", f"{system}|", value)}
     if name in {"_id", "status"}:
         return {resource.get(name.lstrip("_"))}
     if name in REFERENCES:
         element = resource.get(REFERENCES[name], [])
-        paths = [one.get("reference", "") for one in (element if isinstance(element, list) else [element])]
+        paths = [
+            reference.get("reference", "")
+            for reference in (element if isinstance(element, list) else [element])
+        ]
         return {text for path in paths for text in (path, path.partition("/")[2])}
     raise RequestError(400, f"the search parameter {name} is not implemented")

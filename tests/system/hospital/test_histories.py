@@ -1,4 +1,4 @@
-"""After any history, a FHIR server has what HL7 v2 says: no result is lost, overwritten or left stale."""
+"""After any history, the FHIR server matches the HL7 v2 model: no result is lost, overwritten or stale."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ QUICK = 3  # seeds
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hospital]:
-    with hospital(tmp_path_factory.mktemp("hospital"), MemoryServer()) as made:
-        made.start()
-        yield made
+    with hospital(tmp_path_factory.mktemp("hospital"), MemoryServer()) as created:
+        created.start()
+        yield created
 
 
 @seeds(QUICK, of=60)
@@ -31,7 +31,7 @@ def test_the_server_agrees_with_the_model(site: Hospital, seed: int) -> None:
 
 @pytest.mark.kills
 @seeds(1, of=10)
-def test_restarts_and_lost_answers_change_nothing(site: Hospital, seed: int) -> None:
+def test_restarts_and_lost_responses_change_nothing(site: Hospital, seed: int) -> None:
     mismatch = site.check(with_failures(1000 + seed))
     assert mismatch is None, str(mismatch)
 
@@ -44,6 +44,6 @@ def test_the_quick_seeds_have_every_kind_of_event() -> None:
             if isinstance(event, Adt):
                 seen.update([event.trigger, *(value for _, value in event.fields)])
             elif isinstance(event, Oru):
-                seen.update(one.status for one in event.observations)
+                seen.update(observation.status for observation in event.observations)
     kinds = [Merge, Repeat, Edit, NULL, "A01", "A02", "A03", "A08", "A13", *"PCDWU"]
     assert [kind for kind in kinds if not seen[kind]] == []

@@ -1,4 +1,4 @@
-"""The histories give the same records on a FHIR server that was not written here."""
+"""The histories produce the same records on a third-party FHIR server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an earlier release has sent to a FHIR server is corrected after the upgrade, and not duplicated."""
+"""Resources that an earlier release sent to a FHIR server are updated after the upgrade, not duplicated."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ def test_histories_continue_across_the_upgrade(tmp_path: Path) -> None:
         current = site.gateway
         site.gateway = Gateway(current.folder, env={"PYTHONPATH": str(release)}, program=("-c", PROGRAM))
         site.start()
-        begun = []
+        started = []
         for seed in range(HISTORIES):
             generator = Generator(seed)
             site.begin()
             mismatch = site.play(generator.before_upgrade(8))
             assert mismatch is None, f"seed {seed}, before the upgrade:\n{mismatch}"
-            begun.append((generator, site.records, server.resources))
+            started.append((generator, site.records, server.resources))
         assert site.gateway.stop()[0] == 0
 
         site.gateway = current  # with the same configuration and state directory
         site.start()
-        for seed, (generator, records, resources) in enumerate(begun):
+        for seed, (generator, records, resources) in enumerate(started):
             site.records, server.resources = records, resources
             mismatch = site.play(generator.history(STEPS))
             assert mismatch is None, f"seed {seed}:\n{mismatch}"

@@ -19,7 +19,9 @@ def main() -> int:
     """Return 1 after printing the first history that fails, shrunk."""
     parser = argparse.ArgumentParser(prog="script/torture hospital", description=__doc__)
     parser.add_argument("--histories", type=int, default=1000, metavar="N", help="default: 1000")
-    parser.add_argument("--seed", type=int, help="of the first history; default: a new one, which is printed")
+    parser.add_argument(
+        "--seed", type=int, help="seed of the first history; default: a new one, which is printed"
+    )
     options = parser.parse_args()
     first = random.SystemRandom().randrange(10**6) if options.seed is None else options.seed
     with (

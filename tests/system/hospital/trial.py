@@ -1,4 +1,4 @@
-"""Play histories through a real gateway, compare the server with the model, and shrink what fails."""
+"""Play histories through a real gateway, compare the server with the model, and shrink failing histories."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Mismatch:
     def __str__(self) -> str:
         events = [repr(event) for event in self.history]
         return "\n".join(
-            [*events, "", *(one.replace("\r", "\n") for one in self.messages), *self.differences]
+            [*events, "", *(message.replace("\r", "\n") for message in self.messages), *self.differences]
         )
 
 
@@ -82,8 +82,8 @@ class Hospital:
                 if limit.passed():
                     return mismatch
                 self.begin()
-                if possible(shorter) and (found := self.play(shorter)):
-                    mismatch = found
+                if possible(shorter) and (smaller := self.play(shorter)):
+                    mismatch = smaller
                     break
             else:
                 break
@@ -92,7 +92,7 @@ class Hospital:
     def play(self, events: Sequence[Event]) -> Mismatch | None:
         """Continue the current history, and compare the server with the model after every message."""
         failures: list[Failure] = []
-        refused = self._queue()["refused"]
+        rejected = self._queue()["refused"]
         for index, event in enumerate(events):
             self.records.model.apply(event)
             if isinstance(event, Edit):
@@ -102,7 +102,7 @@ class Hospital:
             elif text := self._text(event):
                 self._deliver(text, failures)
                 failures = []
-                if differences := self._differences(refused):
+                if differences := self._differences(rejected):
                     return Mismatch(
                         [*events[: index + 1]], [text for _, text in self.records.sent], differences
                     )
@@ -121,7 +121,7 @@ class Hospital:
                 return text
             event = sent[-1][0]
         serial = len(sent)
-        latest = max(getattr(one, "minute", 0) for one in [event, *(one for one, _ in sent)])
+        latest = max(getattr(message, "minute", 0) for message in [event, *(message for message, _ in sent)])
         now = latest + serial / 60  # a second for each message
         sent.append((event, encode(event, prefix=self.records.prefix, control_id=serial, minute=now)))
         return sent[-1][1]
@@ -130,10 +130,10 @@ class Hospital:
         self.server.loses_answer = Failure("lost answer") in failures
         with socket.create_connection((LOOPBACK, self.port), timeout=patience(20)) as sender:
             sender.sendall(b"\x0b" + text.encode() + b"\x1c\r")
-            answer = b""
-            while not answer.endswith(b"\x1c\r") and (data := sender.recv(4096)):
-                answer += data
-        assert b"MSA|AA|" in answer, answer
+            ack = b""
+            while not ack.endswith(b"\x1c\r") and (data := sender.recv(4096)):
+                ack += data
+        assert b"MSA|AA|" in ack, ack
         for failure in failures:
             if failure.kind == "kill":
                 self.gateway.kill()
@@ -165,12 +165,12 @@ class Hospital:
 
     def _differences(self, refused_before: int) -> list[str]:
         if (queue := self._queue())["refused"] > refused_before:
-            return [f"set aside: {queue}", *(f"server: {error}" for error in self.server.errors)]
-        found = self._background.do(lambda: Chart(self.server.read(), self.records.prefix).facts())
+            return [f"dead-lettered: {queue}", *(f"server: {error}" for error in self.server.errors)]
+        actual = self._background.do(lambda: Chart(self.server.read(), self.records.prefix).facts())
         expected = self.records.model.facts()
-        surplus = found - expected - self.records.model.optional_facts()
+        surplus = actual - expected - self.records.model.optional_facts()
         return [
-            *(f"missing on the server: {fact}" for fact in (expected - found).elements()),
+            *(f"missing on the server: {fact}" for fact in (expected - actual).elements()),
             *(f"must not be on the server: {fact}" for fact in surplus.elements()),
         ]
 
@@ -179,9 +179,9 @@ def _simpler(history: list[Event]) -> Iterator[list[Event]]:
     """Yield the history with fewer patients, events, observations or fields; the largest cuts first."""
     last = getattr(history[-1], "patient", None)
     related = [
-        one
-        for one in history
-        if not isinstance(one, Failure) and getattr(one, "patient", None) in {last, None}
+        earlier
+        for earlier in history
+        if not isinstance(earlier, Failure) and getattr(earlier, "patient", None) in {last, None}
     ]
     if len(related) < len(history):
         yield related
@@ -208,12 +208,12 @@ def hospital(folder: Path, server: Server) -> Iterator[Hospital]:
     background = Background()
     listener = serving(server.answer)
     try:
-        made = Hospital(folder, server, background.call(listener.__aenter__()).port, background)
+        site = Hospital(folder, server, background.call(listener.__aenter__()).port, background)
         try:
-            yield made
+            yield site
         finally:
-            made.gateway.kill()
+            site.gateway.kill()
             background.call(listener.__aexit__(None, None, None))
-        no_tracebacks([made.gateway])
+        no_tracebacks([site.gateway])
     finally:
         background.close()

@@ -26,7 +26,7 @@ class FakeClock:
 
 
 class FakeEndpoint:
-    """Stands in for the link: what the uplink asks of it is written down."""
+    """A fake endpoint that records when the uplink drops the connection."""
 
     address = "broker:1883"
     unsent_bytes = 0
@@ -50,7 +50,7 @@ class FakeEndpoint:
 
 
 class FakeOutbox:
-    """Hands out what a test puts in."""
+    """An outbox that returns the records that a test queues."""
 
     is_behind = True
     is_compressing = False

@@ -1,4 +1,4 @@
-"""An MQTT uplink whose broker responses a test writes by hand."""
+"""An MQTT uplink for which the test supplies the broker's responses."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class FakeClock:
 
 
 class FakeEndpoint:
-    """Writes down what the uplink asks of its link."""
+    """A fake endpoint that records when the uplink drops the connection."""
 
     address = "broker:1883"
     unsent_bytes = 0
@@ -55,7 +55,7 @@ class FakeEndpoint:
 
 
 class FakeOutbox:
-    """Hands out records 1, 2 … as a test asks."""
+    """An outbox that returns the records 1 to `records`."""
 
     is_behind = False
     is_compressing = False
@@ -110,12 +110,13 @@ def uplink_with(outbox: FakeOutbox, *, payload: bytes = b"1", parts: int = 1, qo
         status_topic=b"status",
         status=dict,
     )
-    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
+    # a stand-in
+    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]
     return uplink
 
 
 def receive(uplink: MqttUplink, data: bytes) -> list[bytes]:
-    """The broker says something; the packets that go out for it."""
+    """Feed data from the broker to the uplink, and return the packets that it sends in response."""
     events = uplink.session.receive(data, now_ns())
     if events:
         uplink.link_events(events)
@@ -134,28 +135,28 @@ def connect(uplink: MqttUplink, connack: bytes = CONNACK) -> list[bytes]:
 
 
 def packets(data: bytes) -> list[bytes]:
-    """Short ones, MQTT 5.0 section 2.1."""
-    found = []
+    """Split data into packets (MQTT 5.0 section 2.1). Only lengths of one or two bytes are supported."""
+    result = []
     while data:
         size = 2 + data[1] if data[1] < 0x80 else 3 + (data[1] & 0x7F | data[2] << 7)
-        found.append(data[:size])
+        result.append(data[:size])
         data = data[size:]
-    return found
+    return result
 
 
 def identifiers(sent: list[bytes], topic: bytes = b"t") -> list[int]:
-    """Packet identifiers of what was published with QoS 1 on a topic, or under an alias of it."""
-    own = []
+    """Return the packet identifiers of the QoS 1 messages published on a topic or its alias."""
+    packet_ids = []
     for packet in sent:
         if packet[0] & 0xF6 == 0x32:
             at = 2 if packet[1] < 0x80 else 3
             length = packet[at] << 8 | packet[at + 1]
             name = packet[at + 2 : at + 2 + length]
             if name in {topic, b""}:
-                own.append(packet[at + 2 + length] << 8 | packet[at + 3 + length])
-    return own
+                packet_ids.append(packet[at + 2 + length] << 8 | packet[at + 3 + length])
+    return packet_ids
 
 
 def puback(identifier: int, reason: int = 0) -> bytes:
-    """MQTT 5.0 section 3.4."""
+    """Return a PUBACK packet (MQTT 5.0 section 3.4)."""
     return bytes((0x40, 3)) + identifier.to_bytes(2, "big") + bytes((reason,))

@@ -1,4 +1,4 @@
-"""An MQTT uplink, a line of any speed and latency, and a broker with habits: all in virtual time."""
+"""An MQTT uplink, a network link of any speed and latency, and a customisable broker, in virtual time."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from gateway.uplink.mqtt.wire.terms import Version
 from tests.virtual_time import now_ns
 
 S = 1_000_000_000
-NEXT_S = 1e-8  # between two events that must keep their order: the loop's timers of one moment do not
-SEGMENT_BYTES = 1_400  # of TCP: what comes at once at the other end
+NEXT_S = 1e-8  # separates ordered events: timers due at the same time may run in any order
+SEGMENT_BYTES = 1_400  # TCP segment size: the unit in which data arrives
 
 
 class Clock:
@@ -38,14 +38,14 @@ class Clock:
 
 
 class Wire:
-    """Both ends of one connection. Bytes take their turn on the line, then its latency."""
+    """Both ends of one connection. Data queues for the link's bandwidth, then is delayed by its latency."""
 
     def __init__(self, pump, broker, line):
         self.pump, self.broker, self.line = pump, broker, line
         self.loop = asyncio.get_running_loop()
-        self.free_s = self.loop.time()  # when what was written before is on its way
-        self.arrives_s = self.answers_s = 0.0  # when the last comes out at the other end
-        self.sizes = deque()  # (when it is on its way, bytes)
+        self.free_s = self.loop.time()  # when the queued data has been transmitted
+        self.arrives_s = self.answers_s = 0.0  # last arrival time in each direction
+        self.sizes = deque()  # (transmission time, bytes)
         self.is_open = True
         self.is_read = True
         self.unread = b""
@@ -65,7 +65,7 @@ class Wire:
             self.broker.receive(self, data)
 
     def answer(self, data, after_s=0.0):
-        """From the broker."""
+        """Send data from the broker to the client."""
         if after_s:
             self.loop.call_later(after_s, self.answer, data)
             return
@@ -90,11 +90,11 @@ class Wire:
         self._read()
 
     def hang_up(self):
-        self.loop.call_later(self.line.latency_s + 1e-4, self._hung_up)  # after the last answer
+        self.loop.call_later(self.line.latency_s + 1e-4, self._hung_up)  # after the last response
 
     def _hung_up(self):
         if not self.is_read:
-            self.loop.call_later(1e-4, self._hung_up)  # after what is still to be read
+            self.loop.call_later(1e-4, self._hung_up)  # after the unread data
         elif self.is_open:
             self.pump.eof_received()
             self.abort()
@@ -123,12 +123,12 @@ class Wire:
 
 
 class Line:
-    """Opens connections to a broker."""
+    """A simulated network link that opens connections to a broker."""
 
     address, awaited = "broker:1883", "connection"
 
     def __init__(self, broker, *, bits_per_s=1e9, latency_s=0.001, buffer_bytes=0):
-        """`buffer_bytes`: taken at once by somebody on the way, who passes them on as the line does."""
+        """`buffer_bytes` is the buffer of a proxy that accepts data at once and forwards it at link speed."""
         self.broker, self.bytes_per_s, self.latency_s = broker, bits_per_s / 8, latency_s
         self.buffer_bytes = buffer_bytes
         self.is_cut = False
@@ -147,7 +147,7 @@ class Line:
 
 
 class Broker:
-    """Takes and acknowledges everything. Change the methods for habits."""
+    """A broker that accepts and acknowledges everything. Override methods to simulate quirks."""
 
     connack = b""  # properties, MQTT 5.0
 
@@ -230,33 +230,33 @@ class Broker:
         wire.answer(b"\x40\2" + number)
 
     def send(self, topic, payload=b"1"):
-        """A message to the client."""
+        """Publish a message to the client."""
         none = b"\0" if self.wire.version == 5 else b""
         body = struct.pack(">H", len(topic)) + topic.encode() + none + payload
         self.wire.answer(bytes([0x30, len(body)]) + body)
 
     def values(self):
-        """What came of the tags: numbers by topic, in the order they came."""
-        found = {}
+        """Return the received tag values by topic, in order of arrival."""
+        by_topic = {}
         for _, topic, payload in self.messages:
             if topic.startswith("t/"):
-                found.setdefault(topic, []).append(int(payload.split()[0]))
-        return found
+                by_topic.setdefault(topic, []).append(int(payload.split()[0]))
+        return by_topic
 
     def delivered(self):
-        """How many different values came."""
+        """Return the number of distinct values received."""
         return sum(len(set(numbers)) for numbers in self.values().values())
 
 
 class Outbox:
-    """Values of some tags in turn, as the outbox of a rule would hand them out."""
+    """A fake outbox of a publish rule, with values for several tags in rotation."""
 
     is_behind = False
     is_compressing = False
     traffic, sent_bytes = ("", 1.0), 0
 
     def __init__(self, tags, size_bytes, *, stream="t", per_record=1):
-        """`per_record`: messages that become of each."""
+        """`per_record` is the number of messages per record."""
         self.tags, self.size_bytes, self.stream, self.per_record = tags, size_bytes, stream, per_record
         self.waiting = deque()
         self.acknowledged = set()
@@ -302,7 +302,7 @@ class Outbox:
 
 
 class Rig:
-    """`async with Rig(broker) as rig:` runs an uplink; `rig.outbox.offer(n)` gives it something to send."""
+    """`async with Rig(broker) as rig:` runs an uplink, and `rig.outbox.offer(n)` queues records for it."""
 
     def __init__(
         self,
@@ -330,7 +330,7 @@ class Rig:
         self.line = Line(broker, **line)
         self.outbox = Outbox(tags, size_bytes, per_record=per_record)
         self.alarms = Outbox(1, 90, stream="alarm")
-        self.commands = []  # when each came
+        self.commands = []  # arrival times
         boxes = (self.alarms, self.outbox)
         routes = {
             box.stream: Route(rule=0, messages=box.message, qos=qos, retain=retain, live_first=False)
@@ -357,7 +357,7 @@ class Rig:
             session=session,
             is_v5=version is Version.V5,
             clock=Clock(),
-            subscriptions=[Subscription(filter=one, qos=1) for one in subscriptions],
+            subscriptions=[Subscription(filter=topic_filter, qos=1) for topic_filter in subscriptions],
             on_command=lambda uplink, message: self.commands.append(now_ns() / S),
             status_topic=status_topic,
             status_every_ns=status_every_ns,
@@ -383,21 +383,24 @@ class Rig:
             await self.task
 
     async def until_delivered(self, limit_s):
-        """Until all that was offered is acknowledged: how many seconds that took. Fails after `limit_s`."""
-        begun_ns = now_ns()
+        """Wait until all offered records are acknowledged, and return the seconds taken.
+
+        Fail after `limit_s`.
+        """
+        start_ns = now_ns()
         while len(self.outbox.acknowledged) < self.outbox.offered:
-            assert now_ns() - begun_ns < limit_s * S, (
+            assert now_ns() - start_ns < limit_s * S, (
                 f"{len(self.outbox.acknowledged)} of {self.outbox.offered} acknowledged in {limit_s} s,"
                 f" {self.line.opened} connections"
             )
             await asyncio.sleep(0.1)
-        return (now_ns() - begun_ns) / S
+        return (now_ns() - start_ns) / S
 
     async def command_takes(self):
-        """How long a command is on its way."""
-        count, begun_ns = len(self.commands), now_ns()
+        """Send a command, and return its latency in seconds."""
+        count, start_ns = len(self.commands), now_ns()
         self.broker.send("c/x")
         while len(self.commands) == count:
-            assert now_ns() - begun_ns < 60 * S, "the command was never heard"
+            assert now_ns() - start_ns < 60 * S, "the command was never heard"
             await asyncio.sleep(0.01)
-        return self.commands[-1] - begun_ns / S
+        return self.commands[-1] - start_ns / S

@@ -10,7 +10,7 @@ from tests.uplink.refused_store import refused_store
 
 
 class Strict(Broker):
-    """Refuses with a reason code in MQTT 5, and hangs up in 3.1.1."""
+    """A broker that rejects forbidden messages: with a reason code in MQTT 5, by disconnecting in 3.1.1."""
 
     def __init__(self, *forbidden, filters_max=100):
         super().__init__()

@@ -1,4 +1,4 @@
-"""An alarm is the next message, whatever else there is to send."""
+"""An alarm is sent next, ahead of all other queued messages."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from tests.virtual_time import run
 
 
 def before_alarm(broker, since):
-    """How many messages came after `since` of them, before the alarm."""
+    """Return how many messages arrived between the index `since` and the alarm."""
     topics = [topic for _, topic, _ in broker.messages[since:]]
     return topics.index("alarm/1" if "alarm/1" in topics else "alarm/0")
 
 
 @pytest.mark.parametrize("per_record", [1, 1_000], ids=["small records", "a record of a thousand messages"])
 @pytest.mark.parametrize("in_flight", [20, 65_000])
-def test_it_waits_for_one_message_at_most(per_record, in_flight):
+def test_alarm_waits_for_at_most_one_message(per_record, in_flight):
     async def main():
         broker = Broker()
         async with Rig(
@@ -34,7 +34,7 @@ def test_it_waits_for_one_message_at_most(per_record, in_flight):
     run(main())
 
 
-def test_it_does_not_wait_for_what_an_earlier_connection_left():
+def test_alarm_does_not_wait_for_resends_from_an_earlier_connection():
     class Deaf(Broker):
         is_deaf = True
 
@@ -50,11 +50,14 @@ def test_it_does_not_wait_for_what_an_earlier_connection_left():
             await asyncio.sleep(4)
             broker.is_deaf = False
             rig.uplink.endpoint.drop("a test")
-            heard = len(broker.messages)
+            received = len(broker.messages)
             rig.alarms.offer(1)
             await asyncio.sleep(5)
-            topics = [topic for _, topic, _ in broker.messages[heard:]]
+            topics = [topic for _, topic, _ in broker.messages[received:]]
             assert topics[:3] == ["status", "alarm/0", "alarm/0"]
-            assert [payload[:2] for _, _, payload in broker.messages[heard + 1 : heard + 3]] == [b"1 ", b"2 "]
+            assert [payload[:2] for _, _, payload in broker.messages[received + 1 : received + 3]] == [
+                b"1 ",
+                b"2 ",
+            ]
 
     run(main())

@@ -1,4 +1,4 @@
-"""What is retained at the broker for those who configure themselves by it."""
+"""Retained discovery messages, for subscribers that configure themselves from them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def message(topic: str, payload: bytes = b"x", *, retain: bool = True) -> Messag
 
 
 class Broker:
-    """Takes so many messages; what it then holds."""
+    """A fake broker that accepts up to `room` messages and records what it retains."""
 
     def __init__(self, room: int = 1000) -> None:
         self.room = room
@@ -30,7 +30,7 @@ class Broker:
         return True
 
 
-def test_what_changed_is_said_and_what_is_gone_is_cleared() -> None:
+def test_changes_are_published_and_removed_topics_are_cleared() -> None:
     announcements, broker = Announcements(), Broker()
     announcements.set({"ha/a": b"1", "ha/b": b"1"}, AUDIENCE)
     assert announcements.say(broker.publish)
@@ -43,7 +43,7 @@ def test_what_changed_is_said_and_what_is_gone_is_cleared() -> None:
     assert {*broker.retained.values()} == {b""}
 
 
-def test_a_full_window_goes_on_where_it_was() -> None:
+def test_publishing_resumes_after_a_full_window() -> None:
     announcements, broker = Announcements(), Broker(room=2)
     announcements.set({f"ha/{number}": b"1" for number in range(5)}, AUDIENCE)
     assert not announcements.say(broker.publish)
@@ -52,25 +52,25 @@ def test_a_full_window_goes_on_where_it_was() -> None:
     assert broker.taken == [f"ha/{number}" for number in range(5)]
 
 
-def test_a_birth_and_what_the_broker_has_of_another_time() -> None:
+def test_birth_message_republishes_and_stale_retained_topics_are_cleared() -> None:
     announcements, broker = Announcements(), Broker()
-    mine, old = "ha/sensor/gw/a/config", "ha/sensor/gw/old/config"
-    announcements.set({mine: b"1"}, AUDIENCE)
+    current, old = "ha/sensor/gw/a/config", "ha/sensor/gw/old/config"
+    announcements.set({current: b"1"}, AUDIENCE)
     announcements.say(broker.publish)
     assert announcements.hears(message("ha/status", b"offline"))
     assert announcements.hears(message(old, retain=False)), "somebody says it now: not ours to clear"
     assert announcements.hears(message(old, b""))
-    assert announcements.hears(message(mine))
+    assert announcements.hears(message(current))
     announcements.say(broker.publish)
-    assert broker.taken == [mine]
+    assert broker.taken == [current]
     assert announcements.hears(message("ha/status", b"online", retain=False))
     assert announcements.hears(message(old))
     announcements.say(broker.publish)
-    assert broker.taken == [mine, mine, old]
+    assert broker.taken == [current, current, old]
     assert broker.retained[old] == b""
 
 
-def test_other_messages_are_none_of_its_business() -> None:
+def test_unrelated_messages_are_ignored() -> None:
     announcements = Announcements()
     assert not announcements.hears(message("ha/status", b"online"))
     announcements.set({}, AUDIENCE)
@@ -78,7 +78,7 @@ def test_other_messages_are_none_of_its_business() -> None:
     assert not announcements.hears(message("ha/sensor/other/a/config"))
 
 
-def test_a_flood_of_old_topics_is_cut() -> None:
+def test_number_of_stale_topics_to_clear_is_limited() -> None:
     announcements, broker = Announcements(), Broker(room=2 * REMOVED_MAX)
     announcements.set({}, AUDIENCE)
     for number in range(REMOVED_MAX + 5):

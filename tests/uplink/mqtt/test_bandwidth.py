@@ -1,4 +1,4 @@
-"""What a line carries is known from acknowledgements: as much as a full backlog gets through."""
+"""The bandwidth estimate, derived from acknowledgements, matches the throughput of a full backlog."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ GPRS, EDGE, UMTS, LTE = (20_000, 0.35), (120_000, 0.2), (2_000_000, 0.05), (20_0
 
 
 async def carried(rig, for_s):
-    """Bytes a second of a full backlog, as the broker sees them."""
-    before, began = len(rig.broker.messages), now_ns()
+    """Measure the throughput at the broker, in bytes per second."""
+    before, start_ns = len(rig.broker.messages), now_ns()
     await asyncio.sleep(for_s)
-    came = rig.broker.messages[before:]
-    return sum(len(topic) + len(payload) + 6 for _, topic, payload in came) * S / (now_ns() - began)
+    received = rig.broker.messages[before:]
+    return sum(len(topic) + len(payload) + 6 for _, topic, payload in received) * S / (now_ns() - start_ns)
 
 
 class Groups(Broker):
-    """Acknowledges what came in a fifth of a second together."""
+    """A broker that acknowledges in batches, every 0.2 s."""
 
     held = b""
 
@@ -34,12 +34,12 @@ class Groups(Broker):
         self.held += b"\x40\2" + number
 
     def burst(self, wire):
-        held, self.held = self.held, b""
-        wire.answer(held)
+        acks, self.held = self.held, b""
+        wire.answer(acks)
 
 
 async def offer(rig):
-    """A backlog without an end."""
+    """Keep the backlog full indefinitely."""
     while True:
         if len(rig.outbox.waiting) < 10_000:
             rig.outbox.offer(10_000)
@@ -61,23 +61,23 @@ async def offer(rig):
         pytest.param(Broker, 0, (GPRS, UMTS, EDGE), id="QoS 0"),
     ],
 )
-def test_it_is_what_a_full_backlog_gets_ten_seconds_after_each_step(broker, qos, steps):
+def test_estimate_matches_the_throughput_ten_seconds_after_each_change(broker, qos, steps):
     async def main():
         async with Rig(broker(), bits_per_s=GPRS[0], latency_s=GPRS[1], qos=qos) as rig:
             task = asyncio.create_task(offer(rig))
             for bits_per_s, latency_s in steps:
                 rig.line.bytes_per_s, rig.line.latency_s = bits_per_s / 8, latency_s
                 await asyncio.sleep(10)
-                said = rig.uplink.bandwidth
-                assert said.is_exact
-                assert said.bytes_per_s == pytest.approx(await carried(rig, 10), rel=0.15)
+                estimate = rig.uplink.bandwidth
+                assert estimate.is_exact
+                assert estimate.bytes_per_s == pytest.approx(await carried(rig, 10), rel=0.15)
             task.cancel()
 
     run(main())
 
 
 @pytest.mark.parametrize("latency_s", [0.1, 0.3, 0.35, 0.45, 0.5, 0.6, 1.0])
-def test_a_line_that_got_slower_and_longer_is_used_in_full(latency_s):
+def test_link_is_fully_used_after_its_speed_drops_and_latency_grows(latency_s):
     async def main():
         async with Rig(Broker(), bits_per_s=UMTS[0], latency_s=LTE[1]) as rig:
             task = asyncio.create_task(offer(rig))
@@ -90,33 +90,33 @@ def test_a_line_that_got_slower_and_longer_is_used_in_full(latency_s):
     run(main())
 
 
-def test_of_a_line_that_never_fills_it_is_said_what_it_carried_at_least():
+def test_estimate_is_a_lower_bound_if_the_link_is_never_saturated():
     async def main():
         async with Rig(Broker(), bits_per_s=2_000_000, latency_s=0.05) as rig:
             for _ in range(20):
                 rig.outbox.offer(1)
                 await asyncio.sleep(1)
-            said = rig.uplink.bandwidth
-            assert not said.is_exact
-            assert 500 < said.bytes_per_s < 250_000
+            estimate = rig.uplink.bandwidth
+            assert not estimate.is_exact
+            assert 500 < estimate.bytes_per_s < 250_000
 
     run(main())
 
 
-def test_bursts_with_pauses_between_them_show_what_the_line_carries():
+def test_bursts_with_pauses_are_enough_for_an_exact_estimate():
     async def main():
         async with Rig(Broker(), bits_per_s=20_000, latency_s=0.3) as rig:
             for _ in range(10):
-                rig.outbox.offer(20)  # a second of the line
+                rig.outbox.offer(20)  # one second's worth of data
                 await asyncio.sleep(20)
-            said = rig.uplink.bandwidth
-            assert said.is_exact
-            assert said.bytes_per_s == pytest.approx(2_500, rel=0.15)
+            estimate = rig.uplink.bandwidth
+            assert estimate.is_exact
+            assert estimate.bytes_per_s == pytest.approx(2_500, rel=0.15)
 
     run(main())
 
 
-def test_a_new_connection_may_lead_over_another_line():
+def test_reconnect_resets_the_estimate():
     async def main():
         async with Rig(Broker(), bits_per_s=20_000) as rig:
             rig.outbox.offer(200)
@@ -129,7 +129,7 @@ def test_a_new_connection_may_lead_over_another_line():
     run(main())
 
 
-def test_payloads_are_compressed_while_their_rule_wants_it():
+def test_payloads_are_compressed_while_their_rule_requests_it():
     async def main():
         broker = Broker()
         async with Rig(broker, size_bytes=2_000) as rig:
@@ -139,13 +139,13 @@ def test_payloads_are_compressed_while_their_rule_wants_it():
             rig.outbox.is_compressing = False
             rig.outbox.offer(1)
             await asyncio.sleep(1)
-            (_, _, packed), (_, _, plain) = broker.messages[-2:]
+            (_, _, packed), (_, _, uncompressed) = broker.messages[-2:]
             assert len(packed) < 100
             assert gzip.decompress(packed) == b"1 " + b"." * 2_000
-            assert plain == b"2 " + b"." * 2_000
+            assert uncompressed == b"2 " + b"." * 2_000
 
     run(main())
 
 
-def test_what_compression_makes_larger_stays_as_it_is():
+def test_payload_that_compression_would_enlarge_is_unchanged():
     assert compressed(b"21.5") == b"21.5"

@@ -1,4 +1,4 @@
-"""Documents as messages: each has an answer, and is never with two senders at once."""
+"""Documents as MQTT messages: each gets a result, and the uplink never resends one itself."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TOPIC = b"lab/K"
 
 
 async def begun(uplink: MqttUplink, payload: bytes = b"4.1") -> asyncio.Task[str | None]:
-    """A document that is handed over, as far as the link lets it."""
+    """Start publishing a document, and send as much as the connection allows."""
     task = asyncio.create_task(uplink.publish_document(TOPIC, payload))
     await asyncio.sleep(0)
     uplink._send()
@@ -49,7 +49,7 @@ def with_uplink(
     run(main())
 
 
-def test_a_document_has_arrived_when_the_broker_says_so() -> None:
+def test_document_is_delivered_when_the_broker_acknowledges_it() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
         task = await begun(uplink)
         (number,) = sent(uplink)
@@ -60,7 +60,7 @@ def test_a_document_has_arrived_when_the_broker_says_so() -> None:
     with_uplink(body)
 
 
-def test_what_the_broker_refuses_is_refused_for_good() -> None:
+def test_rejection_by_the_broker_is_permanent() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
         task = await begun(uplink)
         receive(uplink, puback(sent(uplink)[0], 0x87))
@@ -69,26 +69,26 @@ def test_what_the_broker_refuses_is_refused_for_good() -> None:
     with_uplink(body)
 
 
-def test_words_of_the_broker_are_not_repeated_as_they_may_quote_the_topic() -> None:
+def test_reason_string_is_omitted_because_it_may_quote_the_topic() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
         task = await begun(uplink)
-        why = b"\x1f\x00\x05lab/K"  # Reason String
-        receive(uplink, b"\x40\x0c" + sent(uplink)[0].to_bytes(2, "big") + b"\x87\x08" + why)
+        reason = b"\x1f\x00\x05lab/K"  # Reason String
+        receive(uplink, b"\x40\x0c" + sent(uplink)[0].to_bytes(2, "big") + b"\x87\x08" + reason)
         assert str(await task).lower() == "not authorized (0x87)"
 
     with_uplink(body)
 
 
-def test_a_document_that_is_too_large_for_the_broker_is_refused() -> None:
+def test_document_too_large_for_the_broker_is_rejected() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
         task = await begun(uplink, bytes(100))
-        receive(uplink, b"\xd0\x00")  # anything: events are looked at then
+        receive(uplink, b"\xd0\x00")  # any packet, to trigger event processing
         assert "payload too large" in str(await task)
 
     with_uplink(body, connack=SMALL)
 
 
-def test_without_a_broker_it_is_to_be_sent_later() -> None:
+def test_publishing_while_disconnected_raises_link_error() -> None:
     async def main() -> None:
         with pytest.raises(LinkError, match="not connected"):
             await uplink_with(FakeOutbox(0)).publish_document(TOPIC, b"")
@@ -96,7 +96,7 @@ def test_without_a_broker_it_is_to_be_sent_later() -> None:
     run(main())
 
 
-def test_a_lost_link_gives_it_back_and_the_next_one_begins_without_it() -> None:
+def test_lost_connection_fails_the_document_and_does_not_resend_it() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
         task = await begun(uplink)
         assert len(sent(uplink)) == 1
@@ -109,7 +109,7 @@ def test_a_lost_link_gives_it_back_and_the_next_one_begins_without_it() -> None:
     with_uplink(body)
 
 
-def test_a_document_at_which_the_broker_hangs_up_each_time_is_refused() -> None:
+def test_document_that_always_makes_the_broker_disconnect_is_rejected() -> None:
     async def body(uplink: MqttUplink, _outbox: FakeOutbox) -> None:
         for number in range(1, REFUSED_AFTER + 1):
             task = await begun(uplink)
@@ -125,14 +125,14 @@ def test_a_document_at_which_the_broker_hangs_up_each_time_is_refused() -> None:
     with_uplink(body)
 
 
-def test_who_waits_no_longer_is_not_told() -> None:
+def test_acknowledgement_of_a_cancelled_document_is_ignored() -> None:
     async def body(uplink: MqttUplink, outbox: FakeOutbox) -> None:
         task = await begun(uplink)
         (number,) = sent(uplink)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         receive(uplink, puback(number))
-        outbox.waiting.append(1)  # and values go on
+        outbox.waiting.append(1)  # values are still published
         uplink.wake()
         uplink._send()
         assert len(identifiers(packets(b"".join(uplink.session.to_send(now_ns()))))) == 1

@@ -1,4 +1,4 @@
-"""Values flow while the uplink searches for the filters at which a broker hangs up."""
+"""Values keep flowing while the uplink searches for the topic filters that make a broker disconnect."""
 
 from __future__ import annotations
 

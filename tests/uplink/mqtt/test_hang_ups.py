@@ -1,4 +1,4 @@
-"""An MQTT 3.1.1 broker that closes the connection at many topics, or at the will."""
+"""An MQTT 3.1.1 broker that closes the connection because of many topics, or because of the will."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_reconnects_without_a_delay_are_limited(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("status_topic", [b"status", b""])
-def test_a_hang_up_at_connect_names_the_retained_will_if_there_is_one(status_topic):
+def test_disconnect_at_connect_mentions_the_retained_will_if_there_is_one(status_topic):
     class Closing(Broker):
         def packet(self, wire, first, body):
             wire.hang_up()

@@ -1,4 +1,4 @@
-"""Which command topics Home Assistant is told of: only those that understand what it says."""
+"""Only command topics that accept Home Assistant's payloads are announced to it."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ commands: [{uplink: home, topic: "{device}/{tag}/set"RULE}]
     [
         ("", "number"),
         (", format: raw", "number"),
-        (", rule: {ttl: 5s}", "sensor"),  # it does not say when it sent one
+        (", rule: {ttl: 5s}", "sensor"),  # Home Assistant sends no timestamp
         (", format: cbor", "sensor"),
         (", format: raw, binary: int16le", "sensor"),
     ],
 )
-def test_a_tag_can_be_set_where_plain_values_are_understood(
+def test_tag_is_settable_only_if_its_topic_accepts_plain_values(
     tmp_path: Path, rule: str, component: str
 ) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("RULE", rule))

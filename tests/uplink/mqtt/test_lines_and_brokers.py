@@ -1,4 +1,4 @@
-"""Slow lines, and brokers that drop, delay or refuse: nothing is lost, hidden or stuck."""
+"""Slow links, and brokers that drop, delay or reject messages: nothing is lost, hidden or stuck."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.virtual_time import run
 
 
 class Throttling(Broker):
-    """Forgets what is above a rate, as AWS IoT Core does."""
+    """A broker that silently drops messages above a rate, as AWS IoT Core does."""
 
     def __init__(self, rate):
         super().__init__()
@@ -26,7 +26,7 @@ class Throttling(Broker):
 
 
 def assert_in_order(broker):
-    """Each tag ends with its newest value."""
+    """Assert that the last value received for each tag is its newest."""
     for topic, numbers in broker.values().items():
         assert numbers[-1] == max(numbers), topic
 
@@ -48,11 +48,11 @@ def test_a_broker_that_drops_above_a_rate_gets_everything(rate):
 
 
 @pytest.mark.long
-def test_values_that_come_all_the_time_keep_up_with_a_rate_that_is_above_them():
+def test_steady_traffic_below_the_rate_limit_keeps_up():
     async def main():
         broker = Throttling(100)
         async with Rig(broker, tags=40) as rig:
-            rig.outbox.offer(400)  # more than it takes at once
+            rig.outbox.offer(400)  # more than the broker accepts at once
             for _ in range(300):
                 rig.outbox.offer(50)
                 await asyncio.sleep(1)
@@ -74,19 +74,19 @@ def test_values_that_come_all_the_time_keep_up_with_a_rate_that_is_above_them():
         (1_000_000, 2),
     ],
 )
-def test_a_slow_line_is_used_and_never_given_up(bits_per_s, latency_s):
+def test_slow_link_is_fully_used_and_never_dropped(bits_per_s, latency_s):
     async def main():
         broker = Broker()
         async with Rig(broker, bits_per_s=bits_per_s, latency_s=latency_s) as rig:
-            window = 256 / 2 / latency_s  # messages a second that may be in flight
-            count = int(120 * min(bits_per_s / 8 / 110, window))  # two minutes of it
+            window = 256 / 2 / latency_s  # messages per second that the in-flight limit allows
+            count = int(120 * min(bits_per_s / 8 / 110, window))  # two minutes' worth
             rig.outbox.offer(count)
             await asyncio.sleep(30)
             assert await rig.command_takes() < latency_s + 0.1
             took_s = await rig.until_delivered(400)
             assert rig.line.opened == 1
             assert took_s < (150 if latency_s < 1 else 300)
-            assert len(broker.messages) < 1.02 * count + 10  # nothing went twice
+            assert len(broker.messages) < 1.02 * count + 10  # nothing was sent twice
 
     run(main())
 
@@ -98,11 +98,11 @@ def test_a_slow_line_is_used_and_never_given_up(bits_per_s, latency_s):
         pytest.param(20_000, 0, 65_000, marks=pytest.mark.long),
         pytest.param(20_000, 0, 20, marks=pytest.mark.long),
         pytest.param(20_000, 0, 100, marks=pytest.mark.long),
-        (8_000, 4_000_000, 65_000),  # behind a proxy that takes much and reads slowly
+        (8_000, 4_000_000, 65_000),  # behind a proxy with a large buffer that drains slowly
         pytest.param(8_000, 4_000_000, 20, marks=pytest.mark.long),
     ],
 )
-def test_ten_minutes_of_a_full_slow_line_without_a_drop_or_a_message_sent_twice(
+def test_saturated_slow_link_runs_ten_minutes_without_reconnects_or_duplicates(
     bits_per_s, buffer_bytes, in_flight
 ):
     async def main():
@@ -111,7 +111,7 @@ def test_ten_minutes_of_a_full_slow_line_without_a_drop_or_a_message_sent_twice(
             broker, bits_per_s=bits_per_s, latency_s=0.3, buffer_bytes=buffer_bytes, in_flight=in_flight
         ) as rig:
             for _ in range(600):
-                rig.outbox.offer(bits_per_s // 500)  # about twice what it carries
+                rig.outbox.offer(bits_per_s // 500)  # about twice the link's capacity
                 await asyncio.sleep(1)
                 assert rig.uplink._flow.line.under_way_bytes < 10 * bits_per_s / 8
             assert rig.line.opened == 1
@@ -121,7 +121,7 @@ def test_ten_minutes_of_a_full_slow_line_without_a_drop_or_a_message_sent_twice(
     run(main())
 
 
-def test_what_is_under_way_on_a_slow_line_is_seconds_of_it():
+def test_data_in_flight_on_a_slow_link_is_limited_to_a_few_seconds():
     async def main():
         async with Rig(Broker(), bits_per_s=8_000) as rig:
             rig.outbox.offer(2_000)
@@ -132,7 +132,7 @@ def test_what_is_under_way_on_a_slow_line_is_seconds_of_it():
     run(main())
 
 
-def test_a_slow_line_wakes_the_gateway_some_dozen_times_a_second():
+def test_slow_link_causes_only_a_few_dozen_wakeups_per_second():
     async def main():
         async with Rig(Broker(), bits_per_s=8_000) as rig:
             rig.outbox.offer(2_000)
@@ -147,7 +147,7 @@ def test_a_slow_line_wakes_the_gateway_some_dozen_times_a_second():
 
 
 @pytest.mark.parametrize("delay_s", [0.5, 3, 8, 20])
-def test_a_broker_that_acknowledges_late_gets_little_twice(delay_s):
+def test_late_acknowledgements_cause_few_duplicates(delay_s):
     class Late(Broker):
         def acknowledge(self, wire, number):
             wire.answer(b"\x40\2" + number, delay_s)
@@ -208,7 +208,7 @@ def test_one_topic_that_is_never_acknowledged_does_not_stop_the_others():
     run(main())
 
 
-def test_a_broker_that_vanished_is_found_within_a_minute():
+def test_vanished_broker_is_detected_within_a_minute():
     async def main():
         async with Rig(Broker()) as rig:
             rig.line.is_cut = True
@@ -222,7 +222,7 @@ def test_a_broker_that_vanished_is_found_within_a_minute():
     run(main())
 
 
-def test_a_large_message_on_a_slow_line_takes_as_long_as_it_takes():
+def test_large_message_on_a_slow_link_does_not_time_out():
     async def main():
         async with Rig(Broker(), bits_per_s=8_000, size_bytes=60_000) as rig:
             rig.outbox.offer(2)
@@ -232,8 +232,8 @@ def test_a_large_message_on_a_slow_line_takes_as_long_as_it_takes():
     run(main())
 
 
-def test_a_message_is_not_sent_again_while_it_is_still_on_its_way():
-    """eclipse-mosquitto/mosquitto#62: 30 kB at 1 kB/s went several times, as a timer of 20 s ran out."""
+def test_message_is_not_resent_while_it_is_still_being_transmitted():
+    """eclipse-mosquitto/mosquitto#62: 30 kB at 1 kB/s was sent several times because of a 20 s timer."""
 
     async def main():
         broker = Broker()
@@ -247,7 +247,7 @@ def test_a_message_is_not_sent_again_while_it_is_still_on_its_way():
     run(main())
 
 
-def test_a_message_at_which_the_broker_hangs_up_is_found_and_set_aside():
+def test_message_that_makes_the_broker_disconnect_is_found_and_quarantined():
     class HangsUp(Broker):
         left = None
 
@@ -270,7 +270,7 @@ def test_a_message_at_which_the_broker_hangs_up_is_found_and_set_aside():
 
 
 @pytest.mark.parametrize("reason", [0x97, 0x80, 0x83])
-def test_what_is_refused_for_a_while_comes_again(reason):
+def test_temporarily_rejected_messages_are_resent(reason):
     class Exhausted(Broker):
         def acknowledge(self, wire, number):
             is_over = wire.loop.time() - self.begun_s > 30
@@ -288,7 +288,7 @@ def test_what_is_refused_for_a_while_comes_again(reason):
     run(main())
 
 
-def test_a_broker_without_retained_messages_and_qos_gets_the_values_all_the_same():
+def test_broker_without_retain_and_qos_support_still_gets_the_values():
     class Plain(Broker):
         connack = bytes([0x25, 0, 0x24, 0])  # Retain Available 0, Maximum QoS 0
 
@@ -307,7 +307,7 @@ def test_a_broker_without_retained_messages_and_qos_gets_the_values_all_the_same
     run(main())
 
 
-def test_values_of_qos_0_keep_to_the_line_too():
+def test_qos_0_values_are_paced_to_the_link():
     async def main():
         async with Rig(Broker(), bits_per_s=20_000, qos=0) as rig:
             rig.outbox.offer(1_000)
@@ -320,8 +320,8 @@ def test_values_of_qos_0_keep_to_the_line_too():
     run(main())
 
 
-def test_two_gateways_with_one_client_id_are_told_so():
-    """MQTT 3.1.1 §3.1.4: the broker closes the older connection, and has no words for it."""
+def test_duplicate_client_id_is_diagnosed():
+    """MQTT 3.1.1 §3.1.4: the broker closes the older connection without giving a reason."""
 
     async def main():
         broker = Broker()
@@ -340,27 +340,27 @@ def test_two_gateways_with_one_client_id_are_told_so():
     run(main())
 
 
-def test_a_session_taken_over_is_told_at_once():
+def test_session_takeover_is_reported_at_once():
     async def main():
         broker = Broker()
         async with Rig(broker, version=Version.V5) as rig:
             broker.wire.answer(b"\xe0\1\x8e")
             await asyncio.sleep(3)
             assert rig.uplink.is_connected
-            assert "another client connects with the client id 'gw'" in rig.uplink.refusal
+            assert "another client is using the client id 'gw'" in rig.uplink.refusal
 
     run(main())
 
 
 @pytest.mark.parametrize("code", [1, 2, 3, 4, 5])
-def test_each_refusal_of_3_1_1_says_what_to_do(code):
+def test_each_mqtt_3_1_1_connack_error_has_advice(code):
     class Refusing(Broker):
         def refusal(self, connect):
             return code
 
     async def main():
         async with Rig(Refusing()) as rig:
-            words = {1: "version", 2: "client_id", 3: "tried again", 4: "password_file", 5: "access rules"}
-            assert words[code] in rig.uplink.refusal
+            expected = {1: "version", 2: "client_id", 3: "retrying", 4: "password_file", 5: "access rules"}
+            assert expected[code] in rig.uplink.refusal
 
     run(main())

@@ -1,4 +1,4 @@
-"""Values that were read late from a device's own history: marked, and never kept by the broker."""
+"""Values read later from a device's own history are marked as historical and never retained."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.virtual_time import run
 
 
 class Recorded(Outbox):
-    """Every second record has such values; each message says whether it was marked."""
+    """An outbox in which every second record is historical. Each message shows whether it was marked."""
 
     def take(self) -> Entry | None:
         entry: Entry | None = super().take()
@@ -23,7 +23,7 @@ class Recorded(Outbox):
         return [(b"t/%d" % batch.seq, b"%d %d" % (batch.seq, historical))]
 
 
-def test_they_are_marked_and_not_retained(monkeypatch):
+def test_historical_values_are_marked_and_not_retained(monkeypatch):
     monkeypatch.setattr("tests.uplink.mqtt.simulated.Outbox", Recorded)
 
     async def main() -> None:
@@ -31,8 +31,8 @@ def test_they_are_marked_and_not_retained(monkeypatch):
         async with Rig(broker, retain=True) as rig:
             rig.outbox.offer(4)
             await asyncio.sleep(5)
-        told = [payload for _, topic, payload in broker.messages if topic.startswith("t/")]
-        assert told == [b"1 1", b"2 0", b"3 1", b"4 0"]
+        payloads = [payload for _, topic, payload in broker.messages if topic.startswith("t/")]
+        assert payloads == [b"1 1", b"2 0", b"3 1", b"4 0"]
         assert [topic for topic in broker.retained if topic.startswith("t/")] == ["t/2", "t/4"]
 
     run(main())

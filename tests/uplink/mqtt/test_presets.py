@@ -1,4 +1,4 @@
-"""Each cloud broker as its documentation has it, and what a configuration may say to it."""
+"""Cloud broker presets, tested against brokers that enforce the documented limits, and their validation."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ HOSTS = {
 
 
 class Cloud(Broker):
-    """Counts what comes in each second, and hangs up at what its documentation forbids."""
+    """A broker that counts messages per second, and disconnects on anything that its
+    documentation forbids.
+    """
 
     rate = 0
     filters_max = 100
@@ -57,10 +59,10 @@ class Cloud(Broker):
         return not self.rate or self.seconds[second] <= self.rate
 
     def acknowledge(self, wire, number):
-        def answered():
+        def on_acknowledged():
             self.unanswered -= 1
 
-        wire.loop.call_later(self.ack_after_s, answered)
+        wire.loop.call_later(self.ack_after_s, on_acknowledged)
         wire.answer(b"\x40\2" + number, self.ack_after_s)
 
     def subscribe(self, wire, body):
@@ -68,8 +70,8 @@ class Cloud(Broker):
         if len(self.subscribes[-1]) > self.filters_max:
             self.break_off(wire, self.subscribes[-1])
 
-    def break_off(self, wire, why):
-        self.broken.append(why)
+    def break_off(self, wire, reason):
+        self.broken.append(reason)
         wire.hang_up()
 
 
@@ -78,7 +80,7 @@ class Aws(Cloud):
 
 
 class Azure(Cloud):
-    topic = r"t/\d+"  # the rig's stand for devices/gw1/messages/events/; there is no status
+    topic = r"t/\d+"  # stands in for devices/gw1/messages/events/; no status topic
 
 
 class Emqx(Cloud):
@@ -100,7 +102,7 @@ def model_of(broker, **more):
     ("preset", "cloud"),
     [("aws-iot-core", Aws), ("azure-iot-hub", Azure), ("emqx-serverless", Emqx), ("hivemq-cloud", HiveMq)],
 )
-def test_a_broker_that_is_as_documented_takes_all_the_first_time(preset, cloud):
+def test_preset_delivers_everything_without_violating_the_documented_limits(preset, cloud):
     model = model_of(preset)
 
     async def main():
@@ -118,14 +120,14 @@ def test_a_broker_that_is_as_documented_takes_all_the_first_time(preset, cloud):
             await rig.until_delivered(100)
             assert broker.broken == []
             assert broker.delivered() == 600
-            assert len(broker.messages) < 610  # none twice
+            assert len(broker.messages) < 610  # no duplicates
             assert sum(map(len, broker.subscribes)) == 20
             assert rig.line.opened == 1
 
     run(main())
 
 
-def test_what_a_user_writes_goes_before_the_preset():
+def test_explicit_settings_override_the_preset():
     model = model_of("aws-iot-core", max_in_flight=20, limits={"messages": 50})
     assert (model.max_in_flight, model.limits.messages, model.limits.topic_levels) == (20, 50, 8)
     assert model_of("aws-iot-core", preset="none").limits.messages is None
@@ -149,7 +151,7 @@ uplinks:
         (
             f'{{kind: mqtt, preset: aws-iot-core, url: "mqtts://{HOSTS["aws-iot-core"]}"}}',
             'publish: [{uplink: cloud, topic: "a/b/c/d/e/f/g/{device}/{tag}"}]',
-            "found the topic 'a/b/c/d/e/f/g/meter/u' of 9 levels, expected at most 8",
+            "found the topic 'a/b/c/d/e/f/g/meter/u' with 9 levels, expected at most 8",
         ),
         (
             f'{{kind: mqtt, preset: azure-iot-hub, url: "mqtts://{HOSTS["azure-iot-hub"]}"}}',
@@ -169,15 +171,15 @@ uplinks:
         (
             '{kind: mqtt, url: "mqtt://broker.example", limits: {topic_bytes: 5}}',
             'publish: [{uplink: cloud, topic: "{device}/{tag}"}]',
-            "found the topic 'meter/u' of 7 bytes, expected at most 5",
+            "found the topic 'meter/u' with 7 bytes, expected at most 5",
         ),
     ],
 )
-def test_rules_are_held_against_what_the_broker_takes(tmp_path, uplink, rules, found):
+def test_rules_are_validated_against_the_limits_of_the_broker(tmp_path, uplink, rules, found):
     assert any(found in line for line in faults(tmp_path, uplink, rules).errors)
 
 
-def test_a_broker_known_by_its_host_alone_warns(tmp_path):
+def test_preset_inferred_from_the_host_only_causes_warnings(tmp_path):
     uplink = f'{{kind: mqtt, url: "mqtts://{HOSTS["aws-iot-core"]}"}}'
     report = faults(tmp_path, uplink, 'publish: [{uplink: cloud, topic: "a/b/c/d/e/f/g/{device}/{tag}"}]')
     assert not report.errors
@@ -192,7 +194,7 @@ EXAMPLES = re.findall(
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_the_examples_of_the_documentation_are_sound(number, tmp_path):
+def test_documentation_examples_are_valid(number, tmp_path):
     files, text = EXAMPLES[number]
     for name in files.split():
         (tmp_path / name).write_bytes(KEY)
@@ -207,8 +209,8 @@ def test_the_examples_of_the_documentation_are_sound(number, tmp_path):
 )
 def test_a_token_is_signed_as_azure_documents(content):
     key = sas.key_of(content)
-    made = sas.token(key, host="contoso.azure-devices.net", client_id="gw1", now_s=1_700_000_000).decode()
-    name, _, fields = made.partition(" ")
+    token = sas.token(key, host="contoso.azure-devices.net", client_id="gw1", now_s=1_700_000_000).decode()
+    name, _, fields = token.partition(" ")
     parts = dict(part.split("=", 1) for part in fields.split("&"))
     assert name == "SharedAccessSignature"
     assert unquote(parts["sr"]) == "contoso.azure-devices.net/devices/gw1"
@@ -217,8 +219,8 @@ def test_a_token_is_signed_as_azure_documents(content):
     assert base64.b64decode(unquote(parts["sig"])) == signed.digest()
 
 
-def test_a_token_is_renewed_before_it_ends():
-    """The broker ends the link when the token does: IoT Hub has no other way in MQTT."""
+def test_token_is_renewed_before_it_expires():
+    """IoT Hub closes the connection when the token expires, and MQTT offers no other way to renew it."""
 
     async def main():
         tokens = iter([b"first", b"second", b"third"])
@@ -260,6 +262,6 @@ def test_a_password_is_read_again_for_each_connection(tmp_path):
             with pytest.raises(OSError, match="away"):
                 await opener.open(None)
             seen.append(opener.access.password)
-        assert seen == [b"old", b"new", b"new"]  # one that cannot be read is no reason to forget it
+        assert seen == [b"old", b"new", b"new"]  # the last password is kept if the file is unreadable
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""What a broker refuses stays on disk, delays nothing else, and is delivered once it is accepted."""
+"""Messages that a broker rejects stay on disk, delay nothing else, and are delivered once it accepts them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_a_forbidden_topic_delays_no_other_and_is_delivered_in_order(version, tm
             assert not rig.uplink.refusal
 
     run(main())
-    assert [record.topic for record in caplog.records if "are refused" in record.message] == ["t/1"]
+    assert [record.topic for record in caplog.records if "were rejected" in record.message] == ["t/1"]
 
 
 def test_stored_messages_survive_a_restart_and_replace_no_retained_value(tmp_path):
@@ -55,7 +55,7 @@ def test_stored_messages_survive_a_restart_and_replace_no_retained_value(tmp_pat
 
 
 @pytest.mark.parametrize("poison", [(b"3 ",), (b"3 ", b"5 ")])
-def test_messages_at_which_the_broker_hangs_up_do_not_hold_their_topic(poison, tmp_path):
+def test_messages_that_cause_a_disconnect_do_not_block_their_topic(poison, tmp_path):
     async def main():
         broker = Strict()
         broker.poison = poison
@@ -80,7 +80,7 @@ def test_a_forbidden_topic_is_found_with_qos_0(tmp_path):
 
 
 @pytest.mark.parametrize("forbidden", ["status", "c/3"])
-def test_a_forbidden_status_topic_or_subscription_is_named_and_retried(forbidden, tmp_path):
+def test_forbidden_status_topic_or_subscription_is_reported_and_retried(forbidden, tmp_path):
     async def main():
         broker = Strict(forbidden)
         async with site(tmp_path, broker, subscriptions=[f"c/{n}" for n in range(6)]) as (rig, store):
@@ -140,7 +140,7 @@ def test_stored_messages_are_marked_as_historical(tmp_path):
     run(main())
 
 
-def test_the_oldest_are_dropped_beyond_the_buffer(tmp_path):
+def test_oldest_messages_are_dropped_when_the_buffer_is_full(tmp_path):
     async def main():
         broker, buffer = Strict("t/1"), RefusedBuffer("t", max_bytes=4_000, keep_ns=100 * NS_PER_S)
         async with site(tmp_path, broker, buffer, version=Version.V5) as (rig, store):
@@ -212,4 +212,4 @@ def test_a_damaged_file_is_renamed(tmp_path, caplog):
 
     run(main())
     assert (tmp_path / "u.damaged").exists()
-    assert "is damaged" in caplog.text
+    assert "is corrupt" in caplog.text

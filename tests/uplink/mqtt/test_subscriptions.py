@@ -1,4 +1,4 @@
-"""What is subscribed to at a broker: each message comes once, and few enough topics."""
+"""Subscriptions at a broker: overlapping filters are merged, and the broker's limit is enforced."""
 
 import pytest
 
@@ -19,14 +19,22 @@ from gateway.uplink.mqtt.compiled import _subscriptions
         (["a", "a"], ["a"]),
     ],
 )
-def test_what_another_filter_finds_already_is_not_subscribed_to(filters, needed):
-    assert [one.filter for one in _subscriptions([(one, 1) for one in filters])] == needed
+def test_filter_covered_by_another_is_not_subscribed(filters, needed):
+    assert [
+        subscription.filter
+        for subscription in _subscriptions([(topic_filter, 1) for topic_filter in filters])
+    ] == needed
 
 
-def test_a_filter_of_lower_quality_replaces_none():
-    found = _subscriptions([("a/+", 0), ("a/b", 1)])
-    assert [(one.filter, one.qos) for one in found] == [("a/b", 1), ("a/+", 0)]
-    assert [(one.filter, one.qos) for one in _subscriptions([("a/+", 1), ("a/b", 0)])] == [("a/+", 1)]
+def test_filter_with_a_lower_qos_does_not_replace_another():
+    subscriptions = _subscriptions([("a/+", 0), ("a/b", 1)])
+    assert [(subscription.filter, subscription.qos) for subscription in subscriptions] == [
+        ("a/b", 1),
+        ("a/+", 0),
+    ]
+    assert [
+        (subscription.filter, subscription.qos) for subscription in _subscriptions([("a/+", 1), ("a/b", 0)])
+    ] == [("a/+", 1)]
 
 
 def test_the_limit_of_a_broker_counts_the_topics_of_all_sections(tmp_path):

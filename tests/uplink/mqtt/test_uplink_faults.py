@@ -1,4 +1,4 @@
-"""Faults of ours on the way out: shown, counted, and never the silent end of an uplink."""
+"""Internal errors while publishing are logged and counted, and never stop an uplink silently."""
 
 from __future__ import annotations
 
@@ -19,21 +19,22 @@ class Fault(Exception):
 
 
 def say(batch: Batch, *, historical: bool) -> list[tuple[bytes, bytes]]:
-    """Record 2 cannot be written."""
+    """Encode a batch as one message, but fail for record 2."""
     del historical
     if batch.seq == 2:
         raise Fault("no word for it")
     return [(b"t", b"%d" % batch.seq)]
 
 
-def test_a_record_that_cannot_be_written_is_set_aside_counted_and_said_once(
+def test_record_that_cannot_be_encoded_is_skipped_counted_and_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def body() -> None:
         outbox = FakeOutbox(3)
         uplink = uplink_with(outbox)
         route = Route(rule=0, messages=say, qos=1, retain=False, live_first=False)
-        uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
+        # a stand-in
+        uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]
         assert len(identifiers(connect(uplink))) == 2
         assert outbox.acknowledged == [2]
         assert uplink.counters.quarantined == 1
@@ -46,12 +47,12 @@ def test_a_record_that_cannot_be_written_is_set_aside_counted_and_said_once(
 
 
 @pytest.mark.parametrize("where", ["wake", "status"])
-def test_a_fault_of_a_timer_comes_out_of_run(where: str) -> None:
+def test_error_in_a_timer_propagates_out_of_run(where: str) -> None:
     failed: list[Exception] = []
 
     async def body() -> None:
         uplink: MqttUplink = uplink_with(FakeOutbox(0))
-        uplink.endpoint.fail = failed.append  # type: ignore[method-assign,assignment]  # as Endpoint: `keep` raises it
+        uplink.endpoint.fail = failed.append  # type: ignore[method-assign,assignment]  # `keep` raises it
         task = asyncio.get_running_loop().create_task(uplink.run())
         await asyncio.sleep(0)
         connect(uplink)
@@ -60,13 +61,13 @@ def test_a_fault_of_a_timer_comes_out_of_run(where: str) -> None:
             raise Fault(where)
 
         if where == "wake":
-            uplink._messages.send_due = broken  # type: ignore[method-assign]  # a fault of ours
+            uplink._messages.send_due = broken  # type: ignore[method-assign]  # test fault
             uplink.wake()
         else:
-            uplink._messages.publish_status = broken  # type: ignore[method-assign,assignment]  # a fault of ours
+            uplink._messages.publish_status = broken  # type: ignore[method-assign,assignment]  # test fault
         await asyncio.sleep(STATUS_EVERY_NS / 1e9 + 1)
         task.cancel()
         await asyncio.wait([task])
 
     run(body())
-    assert [str(fault) for fault in failed][:1] == [where]
+    assert [str(error) for error in failed][:1] == [where]

@@ -1,4 +1,4 @@
-"""How an uplink fills the broker's window, and what it does when acknowledgements do not come."""
+"""How an uplink fills the broker's window, and what it does when acknowledgements are missing."""
 
 from __future__ import annotations
 
@@ -48,7 +48,8 @@ def uplink_with(
         status_topic=b"status",
         status=dict,
     )
-    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
+    # a stand-in
+    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]
     return uplink
 
 
@@ -66,8 +67,8 @@ def connected(uplink: MqttUplink) -> bytes:
 
 
 def publishes(data: bytes) -> list[tuple[int, int]]:
-    """(packet identifier, RETAIN) of each QoS 1 PUBLISH on topic t: MQTT 3.1.1 section 3.3."""
-    found = []
+    """Return (packet identifier, RETAIN) of each QoS 1 PUBLISH on topic t (MQTT 3.1.1 section 3.3)."""
+    result = []
     while data:
         length = data[1]
         body = data[2 : 2 + length]
@@ -76,22 +77,22 @@ def publishes(data: bytes) -> list[tuple[int, int]]:
             data = data[3 + (data[1] & 0x7F) + (data[2] << 7) :]
             continue
         if body[2:3] == b"t":
-            found.append((int.from_bytes(body[3:5], "big"), data[0] & 1))
+            result.append((int.from_bytes(body[3:5], "big"), data[0] & 1))
         data = data[2 + length :]
-    return found
+    return result
 
 
 def puback(packet_id: int) -> bytes:
     return b"\x40\x02" + packet_id.to_bytes(2, "big")
 
 
-def test_the_window_is_filled_but_for_answers_and_then_refilled_by_halves() -> None:
+def test_window_leaves_room_for_replies_and_is_refilled_when_half_empty() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
         outbox.waiting.extend(range(1, 101))
         uplink = uplink_with(outbox)
         first = publishes(connected(uplink))
-        assert uplink.session.in_flight == 15  # of 20: a command's answer need not wait
+        assert uplink.session.in_flight == 15  # of 20, so a command's reply need not wait
         assert len(first) == 14
         for packet_id in range(1, 8):
             assert publishes(receive(uplink, puback(packet_id))) == []
@@ -103,7 +104,7 @@ def test_the_window_is_filled_but_for_answers_and_then_refilled_by_halves() -> N
     run(main())
 
 
-def test_an_answer_does_not_ask_outboxes_that_were_empty() -> None:
+def test_reply_does_not_poll_outboxes_that_were_empty() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
         outbox.is_behind = False
@@ -121,7 +122,7 @@ def test_an_answer_does_not_ask_outboxes_that_were_empty() -> None:
     run(main())
 
 
-def test_acknowledgements_that_come_one_by_one_are_not_waited_for_long() -> None:
+def test_window_is_refilled_soon_if_acknowledgements_arrive_singly() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
         outbox.waiting.extend(range(1, 101))
@@ -135,7 +136,7 @@ def test_acknowledgements_that_come_one_by_one_are_not_waited_for_long() -> None
     run(main())
 
 
-def test_every_record_is_acknowledged_and_small_traffic_waits_for_nothing() -> None:
+def test_every_record_is_acknowledged_and_light_traffic_is_not_delayed() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
         uplink = uplink_with(outbox)
@@ -155,8 +156,8 @@ def test_every_record_is_acknowledged_and_small_traffic_waits_for_nothing() -> N
     run(main())
 
 
-def test_values_wait_here_while_the_link_has_not_taken_what_went_before() -> None:
-    """There an alarm can overtake them."""
+def test_values_stay_in_the_outbox_while_the_connection_has_unsent_data() -> None:
+    """In the outbox, an alarm can still overtake them."""
 
     async def main() -> None:
         outbox = FakeOutbox()
@@ -173,14 +174,14 @@ def test_values_wait_here_while_the_link_has_not_taken_what_went_before() -> Non
     run(main())
 
 
-def test_what_is_retained_is_the_newest_value_also_where_live_ones_overtake() -> None:
+def test_newest_value_is_retained_even_if_live_values_overtake_the_backlog() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
         uplink = uplink_with(outbox, live_first=True, retain=True)
         connected(uplink)
-        found = {}
+        retain_flags = {}
         for number, is_historical in (
-            (3, True),  # the last change there is, so far
+            (3, True),  # the newest change so far
             (6, False),
             (4, True),
             (7, True),
@@ -188,14 +189,14 @@ def test_what_is_retained_is_the_newest_value_also_where_live_ones_overtake() ->
             outbox.is_historical = is_historical
             outbox.waiting.append(number)
             uplink._send()
-            ((identity, found[number]),) = publishes(b"".join(uplink.session.to_send(now_ns())))
+            ((identity, retain_flags[number]),) = publishes(b"".join(uplink.session.to_send(now_ns())))
             receive(uplink, puback(identity))
-        assert found == {3: 1, 6: 1, 4: 0, 7: 1}
+        assert retain_flags == {3: 1, 6: 1, 4: 0, 7: 1}
 
     run(main())
 
 
-def test_what_a_broker_of_3_1_1_would_hang_up_on_is_set_aside_and_the_rest_flows() -> None:
+def test_oversized_message_for_a_3_1_1_broker_is_skipped_and_the_rest_is_sent() -> None:
     async def main() -> None:
         outbox = FakeOutbox()
         outbox.waiting.extend([1, 2, 3])

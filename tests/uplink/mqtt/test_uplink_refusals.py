@@ -1,4 +1,4 @@
-"""What an uplink does with what the broker refuses: set aside and counted, said once, never in the way."""
+"""Records that the broker rejects are skipped, counted and logged once, and never block the uplink."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.virtual_time import now_ns, run
 NOT_AUTHORIZED = bytes.fromhex("20 03 00 87 00")
 
 
-def test_a_refused_record_is_done_with_and_counted(caplog: pytest.LogCaptureFixture) -> None:
+def test_rejected_record_is_completed_and_counted(caplog: pytest.LogCaptureFixture) -> None:
     async def body() -> None:
         outbox = FakeOutbox(4)
         uplink = uplink_with(outbox)
@@ -36,11 +36,11 @@ def test_a_refused_record_is_done_with_and_counted(caplog: pytest.LogCaptureFixt
     with caplog.at_level(logging.ERROR):
         run(body())
     assert [record.message for record in caplog.records].count(
-        "broker refuses a record for good, it is set aside; the next ones like it are only counted"
+        "broker permanently rejected a record, skipping it; similar records are only counted"
     ) == 1
 
 
-def test_a_record_of_several_messages_is_done_with_when_each_was_answered() -> None:
+def test_record_of_several_messages_completes_when_all_are_acknowledged() -> None:
     async def body() -> None:
         outbox = FakeOutbox(1)
         uplink = uplink_with(outbox, parts=3)
@@ -65,16 +65,18 @@ def test_a_payload_above_the_brokers_maximum_is_not_sent() -> None:
     run(body())
 
 
-def test_a_refusal_to_let_us_in_is_said_once_until_it_changes(caplog: pytest.LogCaptureFixture) -> None:
+def test_rejected_connection_is_logged_once_until_the_reason_changes(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def body() -> None:
         uplink = uplink_with(FakeOutbox(1))
         for _ in range(3):
             connect(uplink, NOT_AUTHORIZED)
-            uplink.link_down("broker refuses")
+            uplink.link_down("broker rejected the connection")
             uplink.session.lost(now_ns())
         assert "not authorized" in uplink.refusal.lower()
         connect(uplink, bytes.fromhex("20 03 00 88 00"))  # server unavailable
-        uplink.link_down("broker refuses")
+        uplink.link_down("broker rejected the connection")
         uplink.session.lost(now_ns())
         connect(uplink)
         assert uplink.refusal == ""
@@ -82,11 +84,15 @@ def test_a_refusal_to_let_us_in_is_said_once_until_it_changes(caplog: pytest.Log
 
     with caplog.at_level(logging.INFO):
         run(body())
-    said = [record.message.split(";")[0] for record in caplog.records]
-    assert said == ["broker refuses us", "broker refuses us", "broker accepts us now"]
+    messages = [record.message.split(";")[0] for record in caplog.records]
+    assert messages == [
+        "broker rejected the connection",
+        "broker rejected the connection",
+        "broker now accepts the connection",
+    ]
 
 
-def test_a_port_that_never_answers_wants_something_else() -> None:
+def test_port_that_always_closes_before_connack_gets_tls_advice() -> None:
     async def body() -> None:
         uplink = uplink_with(FakeOutbox(1))
         for _ in range(2):
@@ -94,14 +100,14 @@ def test_a_port_that_never_answers_wants_something_else() -> None:
             uplink.link_up()
             uplink.link_down("connection reset by peer")
             uplink.session.lost(now_ns())
-        assert "the port wants TLS (mqtts://)" in uplink.refusal
+        assert "the port requires TLS (mqtts://)" in uplink.refusal
         connect(uplink)
         assert uplink.refusal == ""
 
     run(body())
 
 
-def test_what_went_down_with_its_link_at_qos_0_is_sent_again_once() -> None:
+def test_qos_0_records_lost_with_the_connection_are_resent_once() -> None:
     async def body() -> None:
         outbox = FakeOutbox(2)
         uplink = uplink_with(outbox, qos=0, parts=2)
@@ -115,7 +121,7 @@ def test_what_went_down_with_its_link_at_qos_0_is_sent_again_once() -> None:
     run(body())
 
 
-def test_answers_wait_for_the_broker_within_a_bound() -> None:
+def test_reply_queue_is_bounded_while_disconnected() -> None:
     async def body() -> None:
         uplink = uplink_with(FakeOutbox(0))
         for number in range(REPLIES_MAX + 5):
@@ -126,7 +132,7 @@ def test_answers_wait_for_the_broker_within_a_bound() -> None:
     run(body())
 
 
-def test_the_goodbye_is_the_status_then_disconnect_or_the_will_where_there_is_no_room() -> None:
+def test_shutdown_sends_the_status_or_requests_the_will_if_the_window_is_full() -> None:
     async def body() -> None:
         roomy = uplink_with(FakeOutbox(0))
         connect(roomy)

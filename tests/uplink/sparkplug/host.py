@@ -17,7 +17,7 @@ T_MS: Final = 1_700_000_000_000
 
 
 class Host:
-    """The application: an independent MQTT client in front of `host.js`."""
+    """A Sparkplug host application that passes each received message to `host.js`."""
 
     def __init__(self, port: int, program: NodePeer) -> None:
         self.mqtt = Paho(port, "host")
@@ -26,8 +26,8 @@ class Host:
         self.said: list[dict[str, Any]] = []
 
     def follow(self, last: str) -> list[dict[str, Any]]:
-        """What came up to the next message of type `last`."""
-        begin, fed = len(self.said), 0
+        """Wait for the next message of type `last`, and return all messages decoded until then."""
+        start, fed = len(self.said), 0
 
         def arrived() -> bool:
             nonlocal fed
@@ -35,11 +35,11 @@ class Host:
                 fed += 1
                 if not message.topic.startswith("spBv1.0/STATE/"):
                     self.said.append(self._program.ask(f"{message.topic} {message.payload.hex()}"))
-            return any(one["kind"] == last for one in self.said[begin:])
+            return any(decoded["kind"] == last for decoded in self.said[start:])
 
         self.mqtt.until(arrived)
         self.mqtt.messages.clear()
-        return self.said[begin:]
+        return self.said[start:]
 
     def state(self, *, online: bool, timestamp: int) -> None:
         payload = msgspec.json.encode({"online": online, "timestamp": timestamp})
@@ -52,12 +52,12 @@ class Host:
 
     @property
     def faults(self) -> list[str]:
-        return [fault for one in self.said for fault in one["faults"]]
+        return [error for decoded in self.said for error in decoded["faults"]]
 
 
 @contextmanager
 def followed(folder: Path) -> Iterator[tuple[int, Host, NodePeer]]:
-    """A broker's port, the host on it, and the codec."""
+    """Start a broker and a host, and yield the broker's port, the host and the codec."""
     with mosquitto(folder) as broker, node_peer("host.js") as program, node_peer("peer.js") as codec:
         host = Host(broker.port, program)
         try:

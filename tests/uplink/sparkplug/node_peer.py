@@ -1,4 +1,4 @@
-"""node.js programs beside the tests."""
+"""Run the Node.js helper programs of these tests."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from tests.peers import require
 
 
 class NodePeer(LinePeer):
-    """One program on `sparkplug-payload`."""
+    """A Node.js program that uses `sparkplug-payload`."""
 
     def request(self, **request: Any) -> Any:
-        """What `peer.js` makes of a request. Raises `ValueError` where it refuses."""
-        answer = self.ask(msgspec.json.encode(request).decode())
-        if "error" in answer:
-            raise ValueError(answer["error"])
-        return answer.get("ok")
+        """Send a request to `peer.js` and return its result. Raise `ValueError` if it reports an error."""
+        response = self.ask(msgspec.json.encode(request).decode())
+        if "error" in response:
+            raise ValueError(response["error"])
+        return response.get("ok")
 
 
 @contextmanager
 def node_peer(program: str) -> Iterator[NodePeer]:
-    """`peer.js` or `host.js`, running."""
+    """Run `peer.js` or `host.js`."""
     folder = require("sparkplug-payload")
     with line_peer(NodePeer, ["node", program], cwd=folder) as peer:
         yield peer

@@ -1,4 +1,4 @@
-"""bdSeq over restarts, power cuts and failing disks."""
+"""bdSeq across restarts, power cuts and disk failures."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def number_on(disk: FaultyFileSystem) -> ConnectionNumber:
 
 
 async def connections(number: ConnectionNumber, count: int) -> list[int]:
-    taken = []
+    numbers = []
     for _ in range(count):
         await number.reserve()
-        await number.reserve()  # an attempt to connect that came to nothing
-        taken.append(number.take())
-    return taken
+        await number.reserve()  # a failed connection attempt
+        numbers.append(number.take())
+    return numbers
 
 
 def test_each_connection_has_the_next_number_also_after_a_restart() -> None:
@@ -39,26 +39,26 @@ def test_each_connection_has_the_next_number_also_after_a_restart() -> None:
     run(main())
 
 
-def test_no_power_cut_makes_a_number_come_twice() -> None:
+def test_number_is_never_reused_after_a_power_cut() -> None:
     async def main() -> None:
         for moment in range(1, 60):
             disk = FaultyFileSystem(seed=moment)
             disk.make_directory(PATH.parent.parent)
             disk.crash_at = len(disk.operations) + moment
-            number, taken = number_on(disk), []
+            number, numbers = number_on(disk), []
             try:
                 for _ in range(10):
-                    taken += await connections(number, 1)
+                    numbers += await connections(number, 1)
             except Crash:
                 pass
             (after,) = await connections(number_on(disk.after_crash(moment)), 1)
-            before = taken[-1] if taken else -1
+            before = numbers[-1] if numbers else -1
             assert before < after <= before + 2
 
     run(main())
 
 
-def test_a_disk_that_fails_holds_no_connection_up() -> None:
+def test_disk_failure_does_not_block_connecting() -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
         disk.make_directory(PATH.parent.parent)

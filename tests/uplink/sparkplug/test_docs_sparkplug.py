@@ -1,4 +1,4 @@
-"""docs/sparkplug.md: its example is a configuration, and what it names is there."""
+"""The examples in docs/sparkplug.md are valid, and its names and times match the code."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ devices:
 """
 
 
-def test_the_example_is_a_node(tmp_path: Path) -> None:
+def test_example_configures_a_sparkplug_node(tmp_path: Path) -> None:
     [example] = re.findall(r"```yaml\n(.*?)```", TEXT, re.DOTALL)
     (tmp_path / "gateway.yaml").write_text(AROUND + example)
     compiled = compile_site(load(tmp_path, kinds()))
@@ -45,7 +45,7 @@ def test_the_example_is_a_node(tmp_path: Path) -> None:
 
 
 @pytest.mark.interop
-def test_the_message_is_what_a_host_reads() -> None:
+def test_example_message_matches_what_a_host_decodes() -> None:
     kinds = {"current": ValueType.FLOAT, "limit": ValueType.INT, "closed": ValueType.BOOL}
     points = [Point(device="bay-1", tag=tag, type=kind) for tag, kind in kinds.items()]
     layout = Layout(device="bay-1", scan="fast", points=points)
@@ -58,12 +58,12 @@ def test_the_message_is_what_a_host_reads() -> None:
     )
     metrics = node.metrics(batch, historical=False)
     with node_peer("peer.js") as peer:
-        found = peer.request(op="raw", hex=metrics.hex())
-    [shown] = re.findall(r"```json\n(.*?)```", TEXT, re.DOTALL)
-    assert "\n".join(json.dumps(metric) for metric in found["metrics"]) == shown.strip()
+        decoded = peer.request(op="raw", hex=metrics.hex())
+    [documented] = re.findall(r"```json\n(.*?)```", TEXT, re.DOTALL)
+    assert "\n".join(json.dumps(metric) for metric in decoded["metrics"]) == documented.strip()
 
 
-def test_names_and_times_are_those_of_the_code() -> None:
+def test_documented_names_and_times_match_the_code() -> None:
     assert all(f"`{name}`" in TEXT for name in (DETAIL, TIME_ORIGIN, REBIRTH))
     assert (HOST_LOOKS, LOOK_EVERY_NS) == (6, 10**9)
     assert "for six seconds" in " ".join(TEXT.split())

@@ -24,7 +24,7 @@ async def run_inline(work: Callable[[], None]) -> None:
 
 @contextlib.asynccontextmanager
 async def started(state: Path) -> AsyncIterator[Stage]:
-    """Run an uplink with its state in a directory, and stop it without warning."""
+    """Run an uplink with its state in a directory, and stop it abruptly."""
     async with asyncio.TaskGroup() as tasks:
         store = DeadDeviceStore(
             state / "sparkplug" / "u",
@@ -40,7 +40,7 @@ async def started(state: Path) -> AsyncIterator[Stage]:
 
 
 async def after(stage: Stage, seconds: int) -> list[str]:
-    """Return the messages of the next seconds."""
+    """Wait for `seconds`, and return the device messages sent meanwhile."""
     await asyncio.sleep(seconds + 0.001)
     return [message for message in told(stage.out()) if message.startswith("D")]
 
@@ -70,7 +70,7 @@ def test_values_wait_across_restarts_until_their_delivery_is_confirmed(tmp_path:
             stage.lose()
             assert told(stage.connect()) == ["NBIRTH", "DBIRTH valve"]
         async with started(tmp_path) as stage:
-            stage.plant.silent.add("pump")  # its driver has not given up yet
+            stage.plant.silent.add("pump")  # its driver has not timed out yet
             stage.plant.calculated.add(PUMP)
             assert told(stage.connect()) == ["NBIRTH", "DBIRTH valve"]
             stage.outbox.put(2, text="mean", stored=True)  # the cursor was not saved

@@ -1,4 +1,4 @@
-"""What a host may have missed comes again to the next one."""
+"""Records that a host may have missed are resent to the next host."""
 
 from __future__ import annotations
 
@@ -17,32 +17,32 @@ def entries(outbox: FakeOutbox, count: int) -> list[Entry]:
     return [entry for entry in iter(outbox.take, None) if entry is not None]
 
 
-def test_what_was_sent_long_enough_before_counts_as_delivered() -> None:
-    outbox, held = FakeOutbox(), HeldDeliveries(10)
-    assert held.host(1) == []
+def test_record_counts_as_delivered_after_the_hold_time() -> None:
+    outbox, deliveries = FakeOutbox(), HeldDeliveries(10)
+    assert deliveries.host(1) == []
     for now_ns, entry in enumerate(entries(outbox, 5)):
-        held.add(entry, now_ns)
-    held.release(11)
+        deliveries.add(entry, now_ns)
+    deliveries.release(11)
     assert outbox.acknowledged == [1, 2]
-    assert held.host(1) == []  # a rebirth
-    assert [entry.position[1] for entry in held.host(2)] == [3, 4, 5]
-    held.release(100)
+    assert deliveries.host(1) == []  # a rebirth
+    assert [entry.position[1] for entry in deliveries.host(2)] == [3, 4, 5]
+    deliveries.release(100)
     assert outbox.acknowledged == [1, 2]
 
 
-def test_without_a_time_everything_counts_at_once() -> None:
-    outbox, held = FakeOutbox(), HeldDeliveries(0)
+def test_records_are_acknowledged_at_once_without_a_hold_time() -> None:
+    outbox, deliveries = FakeOutbox(), HeldDeliveries(0)
     for entry in entries(outbox, 2):
-        held.add(entry, 0)
-    assert (outbox.acknowledged, len(held)) == ([1, 2], 0)
+        deliveries.add(entry, 0)
+    assert (outbox.acknowledged, len(deliveries)) == ([1, 2], 0)
 
 
 @reaches("gateway.uplink.sparkplug.held.HELD_MAX")
-def test_it_is_bounded_and_says_what_it_gave_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    outbox, held = FakeOutbox(), HeldDeliveries(10)
+def test_held_records_are_bounded_and_overflow_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    outbox, deliveries = FakeOutbox(), HeldDeliveries(10)
     monkeypatch.setattr(module, "HELD_MAX", 3)
     for entry in entries(outbox, 5):
-        held.add(entry, 0)
-    level = held.level()
+        deliveries.add(entry, 0)
+    level = deliveries.level()
     assert outbox.acknowledged == [1, 2]
     assert (level.depth, level.lost) == (3, 2)

@@ -1,4 +1,4 @@
-"""An edge node over mosquitto, followed by a host application built on `sparkplug-payload`."""
+"""An edge node over Mosquitto, observed by a host application built on `sparkplug-payload`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TYPES: Final = (ValueType.FLOAT, ValueType.INT, ValueType.BOOL, ValueType.STRING
 FIRST: Final = (0.5, -1, False, "a")
 SECOND: Final = (1.5, 2**40, True, "ä")
 DEVICES: Final = 10
-TAGS: Final = 100  # of each device
+TAGS: Final = 100  # per device
 
 
 def make_layout(device: str, tags: int) -> Layout:
@@ -35,8 +35,8 @@ def make_layout(device: str, tags: int) -> Layout:
     return Layout(device=device, scan="s", points=points)
 
 
-def values(of: Layout, each: tuple[Value, ...]) -> tuple[Value, ...]:
-    return tuple(each[column % 4] for column in range(len(of)))
+def values(of: Layout, samples: tuple[Value, ...]) -> tuple[Value, ...]:
+    return tuple(samples[column % 4] for column in range(len(of)))
 
 
 def known(of: Layout) -> Iterable[BirthRow]:
@@ -44,7 +44,10 @@ def known(of: Layout) -> Iterable[BirthRow]:
 
 
 class Link:
-    """One connection of a node to a broker: its will, subscriptions and births, as an uplink would."""
+    """One connection of a node to a broker.
+
+    It handles the will, subscriptions and births as an uplink would.
+    """
 
     def __init__(self, port: int, node: EdgeNode, *, bd_seq: int) -> None:
         topic, will = node.begin(bd_seq, T_MS)
@@ -60,13 +63,14 @@ class Link:
         )
         self.pump.open()
         self.pump.session.subscribe(
-            [Subscription(filter=one, qos=1) for one in node.subscriptions()], self.pump.now_ns()
+            [Subscription(filter=topic_filter, qos=1) for topic_filter in node.subscriptions()],
+            self.pump.now_ns(),
         )
         assert max(self.pump.until_event(Subscribed).results) <= 1
         node.subscribed()
 
     def round_trip(self) -> None:
-        """An answer of the broker to what was sent behind everything else: it took all of it."""
+        """Wait for a ping response, which shows that the broker has received everything sent before."""
         assert self.pump.session.round_trip("behind it all", self.pump.now_ns())
         assert self.pump.until_event(RoundTrip).token == "behind it all"
 
@@ -85,7 +89,7 @@ class Link:
         self.publish([self.node.data(of.device, metrics, now_ms=T_MS)])
 
     def hear(self, topic: str) -> list[object]:
-        """What the next message on a topic means to the node."""
+        """Wait for the next message on a topic, and return the node's events for it."""
         self.pump.until(lambda: any(message.topic == topic for message in self.pump.messages()))
         message = next(message for message in self.pump.messages() if message.topic == topic)
         self.pump.events.remove(message)
@@ -101,11 +105,11 @@ class Link:
 
 
 def node(layouts: Iterable[Layout], *, primary_host: str | None = None) -> EdgeNode:
-    metrics = {one: range(len(one)) for one in layouts}
+    metrics = {device_layout: range(len(device_layout)) for device_layout in layouts}
     return EdgeNode(Address("north", "gw1"), primary_host=primary_host, layouts=metrics)
 
 
-def test_a_host_follows_many_metrics_over_a_rebirth_and_a_restart_without_a_gap(
+def test_host_sees_no_gap_across_a_rebirth_and_a_restart(
     tmp_path: Path,
 ) -> None:
     layouts = [make_layout(f"d{n}", TAGS) for n in range(DEVICES)]
@@ -113,8 +117,8 @@ def test_a_host_follows_many_metrics_over_a_rebirth_and_a_restart_without_a_gap(
         link = Link(port, node(layouts), bd_seq=254)
         link.be_born()
         for _ in range(3):
-            for one in layouts:
-                link.data(one)
+            for device_layout in layouts:
+                link.data(device_layout)
         host.rebirth(codec)
         link.pump.forward_ns += REBIRTH_EVERY_NS
         assert link.hear("spBv1.0/north/NCMD/gw1") == []
@@ -124,36 +128,36 @@ def test_a_host_follows_many_metrics_over_a_rebirth_and_a_restart_without_a_gap(
         link.pump.cut()  # no DISCONNECT: the broker publishes the will
         first = host.follow("NDEATH")
 
-        again = Link(port, node(layouts), bd_seq=255)  # a restart knows nothing but the number
-        again.be_born()
-        for one in layouts * 30:  # beyond 255
-            again.data(one)
-        again.round_trip()
-        again.pump.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
-        again.pump.turn()
+        restarted = Link(port, node(layouts), bd_seq=255)  # only bdSeq survives a restart
+        restarted.be_born()
+        for device_layout in layouts * 30:  # wraps seq past 255
+            restarted.data(device_layout)
+        restarted.round_trip()
+        restarted.pump.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
+        restarted.pump.turn()
         second = host.follow("NDEATH")
-        again.pump.close()
+        restarted.pump.close()
 
     assert host.faults == []
     births = ["NBIRTH", *["DBIRTH"] * DEVICES]
-    kinds = [one["kind"] for one in first if one["kind"] != "NCMD"]
+    kinds = [message["kind"] for message in first if message["kind"] != "NCMD"]
     assert kinds == [*births, *["DDATA"] * 3 * DEVICES, *births, "DDATA", "NDEATH"]
-    assert [one["kind"] for one in second] == [*births, *["DDATA"] * 30 * DEVICES, "NDEATH"]
-    assert {one["bdSeq"] for one in first if "bdSeq" in one} == {254}
-    assert {one["bdSeq"] for one in second} == {255}
-    assert max(one["seq"] for one in second if "seq" in one) == 255
+    assert [message["kind"] for message in second] == [*births, *["DDATA"] * 30 * DEVICES, "NDEATH"]
+    assert {message["bdSeq"] for message in first if "bdSeq" in message} == {254}
+    assert {message["bdSeq"] for message in second} == {255}
+    assert max(message["seq"] for message in second if "seq" in message) == 255
     birth = first[1]["values"]
-    assert [(one["name"], one["value"], one["quality"]) for one in birth] == [
+    assert [(metric["name"], metric["value"], metric["quality"]) for metric in birth] == [
         (f"tag/{n}", FIRST[n % 4], 192) for n in range(TAGS)
     ]
-    for one in (first[1 + DEVICES], second[-2]):
-        assert [(value["name"], value["value"]) for value in one["values"]] == [
+    for device_layout in (first[1 + DEVICES], second[-2]):
+        assert [(value["name"], value["value"]) for value in device_layout["values"]] == [
             (f"tag/{n}", SECOND[n % 4]) for n in range(TAGS)
         ]
-    assert all(one["historical"] for one in first[-2]["values"])
+    assert all(metric["historical"] for metric in first[-2]["values"])
 
 
-def test_a_primary_host_that_leaves_ends_the_session_and_is_waited_for(tmp_path: Path) -> None:
+def test_node_disconnects_and_waits_when_the_primary_host_goes_offline(tmp_path: Path) -> None:
     pump = make_layout("pump", 4)
     with followed(tmp_path) as (port, host, _codec):
         edge = node([pump], primary_host="h1")
@@ -175,32 +179,32 @@ def test_a_primary_host_that_leaves_ends_the_session_and_is_waited_for(tmp_path:
         link.pump.turn()
         link.pump.close()
 
-        again = Link(port, edge, bd_seq=1)
-        assert again.hear("spBv1.0/STATE/h1") == []  # retained
+        reconnected = Link(port, edge, bd_seq=1)
+        assert reconnected.hear("spBv1.0/STATE/h1") == []  # retained
         assert edge.waits_for == "primary host h1, which is offline"
         host.state(online=True, timestamp=T_MS + 1)
-        assert again.hear("spBv1.0/STATE/h1") == []
-        again.be_born()
+        assert reconnected.hear("spBv1.0/STATE/h1") == []
+        reconnected.be_born()
         second = host.follow("DBIRTH")
-        again.pump.close()
+        reconnected.pump.close()
 
     assert host.faults == []
     kinds = ["NBIRTH", "DBIRTH", "DDATA", "DDATA", "DDEATH", "DBIRTH", "DDATA", "NDEATH"]
-    assert [one["kind"] for one in first] == kinds
-    qualities = [[value["quality"] for value in one["values"]] for one in first[2:4]]
+    assert [message["kind"] for message in first] == kinds
+    qualities = [[value["quality"] for value in message["values"]] for message in first[2:4]]
     assert qualities == [[500] * 4, [0] * 4]
     assert [value["value"] for value in first[2]["values"]] == list(SECOND)
     assert [value["value"] for value in first[3]["values"]] == [None] * 4
-    assert [one["kind"] for one in second] == ["NBIRTH", "DBIRTH"]
+    assert [message["kind"] for message in second] == ["NBIRTH", "DBIRTH"]
 
 
-def test_the_host_would_see_a_gap(tmp_path: Path) -> None:
-    """The judge of the tests above can find fault."""
+def test_host_detects_a_sequence_gap(tmp_path: Path) -> None:
+    """Check that the host used in the tests above can report an error."""
     pump = make_layout("pump", 4)
     with followed(tmp_path) as (port, host, _codec):
         link = Link(port, node([pump]), bd_seq=3)
         link.be_born()
-        link.node.device_death("pump", now_ms=T_MS)  # numbered, and never sent
+        link.node.device_death("pump", now_ms=T_MS)  # uses a seq but is never sent
         link.node.device_birth("pump", known, now_ms=T_MS)
         link.data(pump)
         link.pump.turn()

@@ -1,4 +1,4 @@
-"""A broker that refuses a device, a subscription or a large metric of an edge node."""
+"""A broker that rejects a device, a subscription or a large metric of an edge node."""
 
 from __future__ import annotations
 

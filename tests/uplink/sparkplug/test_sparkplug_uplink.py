@@ -1,4 +1,4 @@
-"""The uplink around an edge node, at a scripted broker, in virtual time."""
+"""The Sparkplug uplink against a scripted broker, in virtual time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.virtual_time import run
 BIRTHS = ["NBIRTH", "DBIRTH pump", "DBIRTH valve"]
 
 
-def test_records_count_as_delivered_when_the_round_trip_behind_them_is_back() -> None:
+def test_records_count_as_delivered_when_the_next_ping_is_answered() -> None:
     async def main() -> None:
         stage = Stage()
         for seq in range(1, 6):
@@ -34,7 +34,7 @@ def test_records_count_as_delivered_when_the_round_trip_behind_them_is_back() ->
         assert told(stage.say(Pingresp())) == ["DDATA pump x", "DDATA pump x", "?"]
         assert stage.outbox.acknowledged == [1, 2, 3]
         stage.outbox.put(6)
-        assert told(stage.send()) == ["DDATA pump x"]  # the question under way was asked before it
+        assert told(stage.send()) == ["DDATA pump x"]  # the pending ping was sent before this record
         assert told(stage.say(Pingresp())) == ["?"]
         assert stage.outbox.acknowledged == [1, 2, 3, 4, 5]
         assert told(stage.say(Pingresp())) == []
@@ -44,7 +44,7 @@ def test_records_count_as_delivered_when_the_round_trip_behind_them_is_back() ->
     run(main())
 
 
-def test_what_was_not_confirmed_comes_again_and_the_next_connection_has_the_next_number() -> None:
+def test_unconfirmed_records_are_resent_and_bdseq_increments_on_reconnect() -> None:
     async def main() -> None:
         stage = Stage()
         stage.outbox.put(1)
@@ -63,8 +63,8 @@ def test_what_was_not_confirmed_comes_again_and_the_next_connection_has_the_next
     run(main())
 
 
-def test_what_a_birth_said_already_is_history_and_what_came_after_it_is_not() -> None:
-    """Also where it comes from the journal: it may be the last change there was."""
+def test_records_older_than_the_birth_are_historical_and_newer_ones_are_not() -> None:
+    """This also applies to records from the journal, which may hold the latest change."""
 
     async def main() -> None:
         stage = Stage(in_flight_max=10)
@@ -72,13 +72,13 @@ def test_what_a_birth_said_already_is_history_and_what_came_after_it_is_not() ->
         stage.outbox.put(4, stored=True)
         stage.outbox.put(5)
         stage.outbox.put(6, stored=True)
-        found = told(stage.connect())
-        assert found[3:] == ["DDATA pump x old", "DDATA pump x old", "DDATA pump x", "?"]
+        sent = told(stage.connect())
+        assert sent[3:] == ["DDATA pump x old", "DDATA pump x old", "DDATA pump x", "?"]
 
     run(main())
 
 
-def test_what_a_device_recorded_during_an_outage_is_old() -> None:
+def test_values_from_a_devices_own_history_are_historical() -> None:
     async def main() -> None:
         stage = Stage(in_flight_max=10)
         stage.connect()
@@ -89,7 +89,7 @@ def test_what_a_device_recorded_during_an_outage_is_old() -> None:
     run(main())
 
 
-def test_after_live_values_overtook_a_backlog_births_say_what_is_true() -> None:
+def test_births_are_republished_after_live_values_overtook_a_backlog() -> None:
     async def main() -> None:
         stage = Stage(in_flight_max=10)
         stage.connect()
@@ -106,12 +106,12 @@ def test_after_live_values_overtook_a_backlog_births_say_what_is_true() -> None:
     run(main())
 
 
-def test_a_payload_above_the_brokers_limit_is_parted_and_a_metric_above_it_set_aside() -> None:
+def test_oversized_payload_is_split_and_oversized_metric_is_quarantined() -> None:
     async def main() -> None:
         stage = Stage(in_flight_max=10)
         stage.connect(Properties(maximum_packet_size=400))
         stage.outbox.put(1, text="y" * 250)
-        assert [one[:10] for one in told(stage.send())] == ["DDATA pump", "DDATA pump", "?"]
+        assert [summary[:10] for summary in told(stage.send())] == ["DDATA pump", "DDATA pump", "?"]
         stage.outbox.put(2, text="z" * 500)
         assert told(stage.send()) == []
         stage.say(Pingresp())
@@ -122,19 +122,19 @@ def test_a_payload_above_the_brokers_limit_is_parted_and_a_metric_above_it_set_a
     run(main())
 
 
-def test_a_birth_above_the_brokers_limit_ends_the_link_and_says_so() -> None:
+def test_oversized_birth_closes_the_connection_with_a_reason() -> None:
     async def main() -> None:
         stage = Stage()
         stage.plant.value = "v" * 300
         assert told(stage.connect(Properties(maximum_packet_size=400))) == ["NBIRTH"]
-        assert "DBIRTH/n/pump takes" in stage.uplink.refusal
+        assert "DBIRTH/n/pump is " in stage.uplink.refusal
         assert stage.endpoint.dropped == [stage.uplink.refusal]
         assert not stage.uplink.is_connected
 
     run(main())
 
 
-def test_devices_die_and_come_back_and_their_last_word_is_not_repeated() -> None:
+def test_device_death_and_rebirth_do_not_republish_comm_lost_values() -> None:
     async def main() -> None:
         stage = Stage(in_flight_max=10)
         task = asyncio.get_running_loop().create_task(stage.uplink.run())
@@ -143,7 +143,7 @@ def test_devices_die_and_come_back_and_their_last_word_is_not_repeated() -> None
         stage.plant.gone.add("pump")
         await asyncio.sleep(LOOK_EVERY_NS / SECOND_NS)
         assert told(stage.out()) == ["DDEATH pump"]
-        stage.outbox.put(1, quality=BAD | COMM_LOST)  # a heartbeat, say
+        stage.outbox.put(1, quality=BAD | COMM_LOST)  # for example a heartbeat
         assert told(stage.send()) == []
         assert stage.outbox.acknowledged == [1]
         stage.outbox.put(2)
@@ -160,7 +160,7 @@ def test_devices_die_and_come_back_and_their_last_word_is_not_repeated() -> None
     run(main())
 
 
-def test_a_primary_host_that_leaves_gets_a_farewell_and_the_link_ends() -> None:
+def test_node_sends_ndeath_and_disconnects_when_the_primary_host_goes_offline() -> None:
     async def main() -> None:
         stage = Stage(primary_host="h")
         task = asyncio.get_running_loop().create_task(stage.uplink.run())
@@ -168,7 +168,7 @@ def test_a_primary_host_that_leaves_gets_a_farewell_and_the_link_ends() -> None:
         stage.outbox.put(1)
         assert told(stage.connect()) == []
         assert not stage.outbox.is_online
-        assert stage.uplink.refusal == "waits for primary host h, which has not said that it is online"
+        assert stage.uplink.refusal == "waiting for primary host h, which has not reported that it is online"
         online = Publish(topic="spBv1.0/STATE/h", payload=b'{"online":true,"timestamp":1}', qos=0)
         assert told(stage.say(online)) == [*BIRTHS, "DDATA pump x", "?"]
         offline = Publish(topic="spBv1.0/STATE/h", payload=b'{"online":false,"timestamp":1}', qos=0)
@@ -184,11 +184,12 @@ def test_a_primary_host_that_leaves_gets_a_farewell_and_the_link_ends() -> None:
     run(main())
 
 
-def test_other_metrics_are_announced_at_once_and_the_same_are_not() -> None:
+def test_births_are_republished_only_if_the_metrics_change() -> None:
     async def main() -> None:
         stage = Stage()
         stage.connect()
-        stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]  # a stand-in
+        # a stand-in
+        stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]
         assert told(stage.send()) == []
         stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0,)})  # type: ignore[list-item]  # a stand-in
         assert told(stage.send()) == ["DDEATH valve", "NBIRTH", "DBIRTH pump"]
@@ -196,7 +197,7 @@ def test_other_metrics_are_announced_at_once_and_the_same_are_not() -> None:
     run(main())
 
 
-def test_a_rate_that_the_broker_takes_is_kept() -> None:
+def test_message_rate_limit_is_respected() -> None:
     async def main() -> None:
         stage = Stage(in_flight_max=100, pace=Pace(messages_per_s=10))
         task = asyncio.get_running_loop().create_task(stage.uplink.run())
@@ -219,7 +220,7 @@ def test_a_rate_that_the_broker_takes_is_kept() -> None:
     run(main())
 
 
-def test_large_births_leave_the_loop_in_between() -> None:
+def test_large_births_yield_to_the_event_loop() -> None:
     async def main() -> None:
         stage = Stage()
         stage.plant.value = "v" * 5_000
@@ -227,7 +228,7 @@ def test_large_births_leave_the_loop_in_between() -> None:
         stage.uplink.connect_outboxes([[stage.outbox]], many)  # type: ignore[list-item]  # a stand-in
         stage.uplink._turn.begin()
         sent = stage.connect()
-        assert len(sent) < 5  # what a slow line carries in some seconds
+        assert len(sent) < 5  # a few seconds' worth on a slow link
         while not stage.uplink.is_connected:
             assert any(isinstance(packet, Pingreq) for packet in sent)
             sent = stage.say(Pingresp())

@@ -1,4 +1,4 @@
-"""A Sparkplug uplink at a scripted broker, in virtual time."""
+"""A Sparkplug uplink against a scripted broker, in virtual time."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ PUMP, VALVE = layout("pump"), layout("valve")
 
 
 class FakePlant:
-    """Two devices of which a test says what it likes."""
+    """A fake plant with two devices whose state the test controls."""
 
     def __init__(self) -> None:
         self.gone: set[str] = set()
@@ -72,7 +72,7 @@ class FakePlant:
 
 
 class FakeOutbox:
-    """Hands out what a test puts in."""
+    """An outbox that returns the records that a test queues."""
 
     def __init__(self) -> None:
         self.waiting: deque[tuple[Batch, bool]] = deque()
@@ -127,7 +127,7 @@ class FakeOutbox:
 
 
 class Stage:
-    """An uplink and the broker's side of its link."""
+    """An uplink and the broker's side of its connection."""
 
     def __init__(
         self,
@@ -157,19 +157,20 @@ class Stage:
             packet_bytes_max=PACKET_BYTES_MAX,
             pace=pace,
         )
-        self.uplink.connect_outboxes([[self.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]  # a stand-in
+        # a stand-in
+        self.uplink.connect_outboxes([[self.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]
 
     def out(self) -> list[Packet]:
-        """What the broker gets now."""
-        found = packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
+        """Return the packets that the broker receives now."""
+        packets = packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
         events = self.uplink.session.sent(now_ns())
         if events:
             self.uplink.link_events(events)
-            found += packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
-        return found
+            packets += packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
+        return packets
 
     def say(self, *packets: Packet) -> list[Packet]:
-        """The broker sends these; what comes back."""
+        """Feed packets from the broker to the uplink, and return the packets that it sends in response."""
         data = b"".join(encode(packet, Version.V5) for packet in packets)
         events = self.uplink.session.receive(data, now_ns())
         if events:
@@ -177,7 +178,7 @@ class Stage:
         return self.out()
 
     def connect(self, properties: Properties = NONE) -> list[Packet]:
-        """Up to the births, or to what is waited for."""
+        """Connect and subscribe, and return what follows: the births, unless the node must wait."""
         self.uplink.link_up()
         (self.connected,) = self.out()
         assert isinstance(self.connected, Connect)
@@ -187,7 +188,7 @@ class Stage:
         return self.say(Suback(packet_id=subscribe.packet_id, reasons=results))
 
     def send(self) -> list[Packet]:
-        """What the uplink sends when it is woken."""
+        """Wake the uplink and return the packets that it sends."""
         self.uplink._sender.send()
         return self.out()
 
@@ -197,22 +198,22 @@ class Stage:
 
 
 def told(packets: Iterable[Packet]) -> list[str]:
-    """`DDATA pump x` for each message; a ping is `?`."""
-    found = []
+    """Summarise each packet as text, such as `DDATA pump x`. A ping is `?`."""
+    summaries = []
     for packet in packets:
         if isinstance(packet, Publish):
             kind, _node, *device = packet.topic.split("/")[2:]
             metrics = decode_payload(packet.payload).metrics
             flag = " old" if metrics and metrics[0].is_historical else ""
             value = f" {metrics[0].string_value}" if kind == "DDATA" else ""
-            found.append(" ".join((kind, *device)) + value + flag)
+            summaries.append(" ".join((kind, *device)) + value + flag)
         else:
-            found.append("?" if isinstance(packet, Pingreq) else type(packet).__name__)
-    return found
+            summaries.append("?" if isinstance(packet, Pingreq) else type(packet).__name__)
+    return summaries
 
 
 class Silent(Broker):
-    """Drops topics with a forbidden prefix, and sends the others back if the client has subscribed."""
+    """A broker that silently drops topics with a forbidden prefix, and echoes the others if subscribed."""
 
     def __init__(self, *forbidden, delay_s=0.0):
         super().__init__()

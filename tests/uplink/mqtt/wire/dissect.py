@@ -1,4 +1,4 @@
-"""What Wireshark's dissector sees in bytes we made: an opinion nobody here wrote."""
+"""Decode our packets with Wireshark's dissector, as an independent check."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.peers import require
 
 
 def dissect(stream: bytes, folder: Path) -> list[dict[str, Any]]:
-    """The `mqtt` layers of a client's byte stream, one dict of dissector fields for each control packet."""
+    """Return the `mqtt` layers of a client's byte stream: one dict of dissector fields per control packet."""
     dump, capture = folder / "stream.txt", folder / "stream.pcap"
     lines = [f"{start:06x} {stream[start : start + 16].hex(' ')}" for start in range(0, len(stream), 16)]
     dump.write_text("\n".join(lines) + f"\n{len(stream):06x}\n")
@@ -20,7 +20,7 @@ def dissect(stream: bytes, folder: Path) -> list[dict[str, Any]]:
         check=True,
         capture_output=True,
     )
-    shown = subprocess.run(
+    result = subprocess.run(
         [
             require("tshark"),
             "-r",
@@ -35,16 +35,16 @@ def dissect(stream: bytes, folder: Path) -> list[dict[str, Any]]:
         capture_output=True,
     )
     packets: list[dict[str, Any]] = []
-    for frame in json.loads(shown.stdout):
+    for frame in json.loads(result.stdout):
         layers = frame["_source"]["layers"]
         assert "_ws.malformed" not in layers, layers
-        found = layers["mqtt"]
-        packets += found if isinstance(found, list) else [found]
+        layer = layers["mqtt"]
+        packets += layer if isinstance(layer, list) else [layer]
     return packets
 
 
 def fields(packet: object) -> dict[str, Any]:
-    """All fields of a dissected packet, however deep, by name; repeated ones as a list."""
+    """Flatten the fields of a dissected packet into a dict by name. Repeated fields become lists."""
     flat: dict[str, Any] = {}
 
     def walk(node: object) -> None:
@@ -52,7 +52,7 @@ def fields(packet: object) -> dict[str, Any]:
             for name, value in node.items():
                 if isinstance(value, str):
                     flat.setdefault(name, []).append(value)
-                elif isinstance(value, list) and all(isinstance(one, str) for one in value):
+                elif isinstance(value, list) and all(isinstance(item, str) for item in value):
                     flat.setdefault(name, []).extend(value)
                 else:
                     walk(value)

@@ -1,4 +1,4 @@
-"""A plain blocking socket under a `ClientSession`, and paho as the party nobody here wrote."""
+"""A `ClientSession` on a blocking socket, and paho as an independent peer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ EventT = TypeVar("EventT")
 
 
 class Pump:
-    """Moves bytes between one session and a broker. Its clock can be set forward: the session cannot tell."""
+    """Moves bytes between a session and a broker. The test can advance the clock that the session sees."""
 
     def __init__(self, port: int, settings: Settings) -> None:
         self.session = ClientSession(settings)
@@ -36,7 +36,7 @@ class Pump:
         return time.monotonic_ns() + self.forward_ns
 
     def open(self) -> Connected:
-        """A new link, up to CONNACK."""
+        """Open a new connection and wait for CONNACK."""
         self.link()
         return self.until_event(Connected)
 
@@ -46,13 +46,13 @@ class Pump:
         self.session.connect(self.now_ns())
 
     def turn(self, wait_s: float = 0.05) -> None:
-        """Send what is queued, take what came, once."""
+        """Run one iteration: send the queued data and process the received data."""
         assert self._socket is not None
         deadline_ns = self.session.deadline_ns()
         if deadline_ns is not None and deadline_ns <= self.now_ns():
             self.events += self.session.on_deadline(self.now_ns())
-        for piece in self.session.to_send(self.now_ns()):
-            self._socket.sendall(piece)
+        for chunk in self.session.to_send(self.now_ns()):
+            self._socket.sendall(chunk)
         self.events += self.session.sent(self.now_ns())
         readable, _, _ = select.select([self._socket], [], [], wait_s)
         if readable:
@@ -69,23 +69,23 @@ class Pump:
             self.turn()
 
     def until_event(self, kind: type[EventT]) -> EventT:
-        """The next event of this kind; takes it off the list."""
+        """Wait for the next event of this type, remove it from the list and return it."""
 
-        def found() -> list[EventT]:
+        def matching() -> list[EventT]:
             return [event for event in self.events if isinstance(event, kind)]
 
-        self.until(lambda: bool(found()))
-        event = found()[0]
-        self.events.remove(event)  # type: ignore[arg-type]  # it came out of this list
+        self.until(lambda: bool(matching()))
+        event = matching()[0]
+        self.events.remove(event)  # type: ignore[arg-type]  # it came from this list
         return event
 
     def forge(self, stream: bytes) -> None:
-        """Send bytes the session would not."""
+        """Send raw bytes, bypassing the session."""
         assert self._socket is not None
         self._socket.sendall(stream)
 
     def cut(self) -> None:
-        """Reset the connection: what is on its way is gone."""
+        """Reset the connection, discarding data in flight."""
         assert self._socket is not None
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.close()
@@ -105,7 +105,7 @@ class Pump:
 
 
 class Paho:
-    """An independent client, driven by hand."""
+    """An independent client whose network loop the test runs."""
 
     def __init__(self, port: int, client_id: str, **options: Any) -> None:
         self.messages: list[paho.MQTTMessage] = []

@@ -1,4 +1,4 @@
-"""A session with a scripted server at its other end: packets in, packets and events out."""
+"""A session with a scripted server as its peer: feed packets in, get packets and events out."""
 
 from __future__ import annotations
 
@@ -19,39 +19,39 @@ S = 1_000_000_000
 
 
 def packets_in(stream: bytes, version: Version) -> list[Packet]:
-    """Whole packets of a byte stream."""
-    found, reader = [], Reader(stream, where="stream")
+    """Decode a byte stream of complete packets."""
+    decoded, reader = [], Reader(stream, where="stream")
     while reader.remaining():
         first, length = reader.uint(1, "first"), reader.varint("length")
-        found.append(decode(first, reader.take(length, "body"), version))
-    return found
+        decoded.append(decode(first, reader.take(length, "body"), version))
+    return decoded
 
 
 class Script:
-    """One session and what its server sees."""
+    """A client session, driven from the server's side."""
 
     def __init__(self, version: Version = Version.V5, **settings: Any) -> None:
-        given: dict[str, Any] = {"client_id": "gw", "version": version, "session_expiry_s": 3600} | settings
+        options: dict[str, Any] = {"client_id": "gw", "version": version, "session_expiry_s": 3600} | settings
         if version is Version.V311:
-            given["session_expiry_s"] = 0
+            options["session_expiry_s"] = 0
         self.version = version
-        self.session = ClientSession(Settings(**given))
+        self.session = ClientSession(Settings(**options))
         self.now_ns = 0
 
     def out(self) -> list[Packet]:
-        """What the session sends now."""
+        """Return the packets that the session sends now."""
         return packets_in(b"".join(self.session.to_send(self.now_ns)), self.version)
 
     def drain(self) -> list[Event]:
-        """The wire drained."""
+        """Tell the session that its output has been written, and return its events."""
         return self.session.sent(self.now_ns)
 
     def say(self, *packets: Packet) -> list[Event]:
-        """The server sends these, in one piece."""
+        """Feed packets from the server to the session in one chunk, and return its events."""
         return self.session.receive(b"".join(encode(p, self.version) for p in packets), self.now_ns)
 
     def connect(self, properties: Properties = NONE, *, session_present: bool = False) -> Connect:
-        """Open a link; the CONNECT the server saw."""
+        """Open a connection, and return the CONNECT that the server received."""
         self.session.connect(self.now_ns)
         (connect,) = self.out()
         assert isinstance(connect, Connect)
@@ -65,30 +65,30 @@ class Script:
         return self.session.publish(topic, payload, **({"qos": qos, "retain": False, "token": token} | more))
 
     def lose(self) -> list[Event]:
-        """The link is gone."""
+        """Report the loss of the connection, and return the session's events."""
         return self.session.lost(self.now_ns)
 
 
 def ack(packet_id: int, packet_type: PacketType = PacketType.PUBACK, reason: int = 0) -> Acknowledgement:
-    """PUBACK, or what is named."""
+    """Return an acknowledgement packet, by default a PUBACK."""
     return Acknowledgement(type=packet_type, packet_id=packet_id, reason=reason)
 
 
 def flat(events: list[Event]) -> list[object]:
-    """Events with acknowledged tokens one by one, so that bursts cut differently compare equal."""
-    found: list[object] = []
+    """Expand acknowledgements to one entry per token, so that differently batched events compare equal."""
+    result: list[object] = []
     for event in events:
-        found += [("done", token) for token in event.tokens] if isinstance(event, Acknowledged) else [event]
-    return found
+        result += [("done", token) for token in event.tokens] if isinstance(event, Acknowledged) else [event]
+    return result
 
 
 def feed(session: ClientSession, stream: bytes, sizes: list[int]) -> tuple[list[Event], str]:
-    """Feed a stream in pieces of these sizes, repeated; the events, and the violation if there was one."""
+    """Feed a stream in chunks of these sizes, in rotation. Return the events and any protocol error text."""
     events: list[Event] = []
-    position, turn = 0, 0
+    position, index = 0, 0
     while position < len(stream):
-        size = sizes[turn % len(sizes)]
-        turn += 1
+        size = sizes[index % len(sizes)]
+        index += 1
         try:
             events += session.receive(stream[position : position + size], 0)
         except RemoteProtocolError as error:

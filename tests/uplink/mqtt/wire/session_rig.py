@@ -10,7 +10,7 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.terms import PacketType, Version
 from tests.uplink.mqtt.wire.script import Script
 
-relaxed = settings(deadline=None)  # others run on the same machine
+relaxed = settings(deadline=None)  # other tests share the machine
 BOTH = pytest.mark.parametrize("version", Version)
 PUBREC, PUBREL, PUBCOMP = PacketType.PUBREC, PacketType.PUBREL, PacketType.PUBCOMP
 

@@ -1,4 +1,4 @@
-"""`ClientSession` against a real mosquitto, with paho as the other party."""
+"""`ClientSession` against a real Mosquitto, with paho as the other client."""
 
 from __future__ import annotations
 
@@ -37,17 +37,17 @@ S = 1_000_000_000
 
 
 class Bench:
-    """One broker and whoever talks to it; all closed at the end."""
+    """A broker and its clients, which are all closed at the end of the test."""
 
     def __init__(self, broker: Broker, stack: ExitStack) -> None:
         self.broker = broker
         self._stack = stack
 
     def pump(self, version: Version, **settings: Any) -> Pump:
-        given: dict[str, Any] = {"client_id": "gw", "version": version}
+        options: dict[str, Any] = {"client_id": "gw", "version": version}
         if version is Version.V5:
-            given["session_expiry_s"] = 300
-        pump = Pump(self.broker.port, Settings(**(given | settings)))
+            options["session_expiry_s"] = 300
+        pump = Pump(self.broker.port, Settings(**(options | settings)))
         self._stack.callback(pump.close)
         return pump
 
@@ -85,8 +85,8 @@ def test_publishes_of_every_qos_arrive_once_and_in_order(start: Start, version: 
     reader.until(lambda: len(reader.messages) == 90)
     assert sorted(map(str, pump.done())) == sorted(map(str, range(90)))
     for qos in range(3):
-        got = [m.payload for m in reader.messages if m.topic == f"plant/q{qos}"]
-        assert got == [b"%d" % n + b"x" * (n * 30) for n in range(90) if n % 3 == qos]
+        received = [m.payload for m in reader.messages if m.topic == f"plant/q{qos}"]
+        assert received == [b"%d" % n + b"x" * (n * 30) for n in range(90) if n % 3 == qos]
         assert {m.qos for m in reader.messages if m.topic == f"plant/q{qos}"} == {qos}
     assert pump.session.strays == 0
 
@@ -139,7 +139,7 @@ def test_credentials(start: Start, version: Version, tmp_path: Path) -> None:
 
 
 @BOTH
-def test_the_will_is_published_when_the_link_is_cut_and_not_after_disconnect(
+def test_will_is_published_on_connection_loss_but_not_after_disconnect(
     start: Start, version: Version
 ) -> None:
     bench = start("")
@@ -173,7 +173,7 @@ def test_retained_messages(start: Start, version: Version) -> None:
     assert late.messages[0].retain is True
 
 
-def test_retain_handling_keeps_retained_messages_away(start: Start) -> None:
+def test_retain_handling_suppresses_retained_messages(start: Start) -> None:
     bench = start("")
     writer = bench.paho()
     writer.publish("cmd/a", b"old", qos=1, retain=True)
@@ -208,11 +208,11 @@ def test_the_receive_maximum_of_the_broker_is_honoured(start: Start) -> None:
     pump.until(feed)
     reader.until(lambda: len(reader.messages) == 500)
     for qos in (1, 2):
-        got = [m.payload for m in reader.messages if int(m.payload) % 2 == qos - 1]
-        assert got == [b"%d" % n for n in range(qos - 1, 500, 2)]
+        received = [m.payload for m in reader.messages if int(m.payload) % 2 == qos - 1]
+        assert received == [b"%d" % n for n in range(qos - 1, 500, 2)]
 
 
-def test_our_receive_maximum_holds_the_broker_back(start: Start) -> None:
+def test_client_receive_maximum_throttles_the_broker(start: Start) -> None:
     bench = start("")
     pump = bench.pump(Version.V5, receive_maximum=3)
     pump.open()
@@ -225,11 +225,11 @@ def test_our_receive_maximum_holds_the_broker_back(start: Start) -> None:
     pump.session.publish(b"else", b"", qos=1, retain=False, token="round trip")
     pump.until(lambda: pump.done() == ["round trip"])
     assert len(pump.messages()) == 3
-    for turn in range(
+    for index in range(
         10
-    ):  # mosquitto 2.0.11 sends several for each PUBACK: more than 3 may be open from here
-        pump.until(lambda turn=turn: len(pump.messages()) > turn)  # type: ignore[misc]  # bound now, not later
-        pump.session.acknowledge(pump.messages()[turn])
+    ):  # Mosquitto 2.0.11 sends several per PUBACK, so more than 3 may be pending from here on
+        pump.until(lambda turn=index: len(pump.messages()) > turn)  # type: ignore[misc]  # early binding
+        pump.session.acknowledge(pump.messages()[index])
     assert [message.payload for message in pump.messages()] == [b"%d" % n for n in range(10)]
 
 
@@ -298,7 +298,7 @@ def test_shared_subscriptions_identifiers_and_properties_inbound(start: Start) -
     assert seen.user_properties == (("a", "b"),)
 
 
-def test_a_publish_above_the_brokers_maximum_packet_size_holds_up_nothing(start: Start) -> None:
+def test_publish_above_the_brokers_maximum_packet_size_blocks_nothing(start: Start) -> None:
     bench = start("max_packet_size 2000")
     reader = bench.paho()
     reader.subscribe("t", 1)
@@ -306,8 +306,8 @@ def test_a_publish_above_the_brokers_maximum_packet_size_holds_up_nothing(start:
     assert pump.open().server.maximum_packet_size == 2000
     for token, size in (("a", 10), ("large", 2000), ("b", 10)):
         assert pump.session.publish(b"t", token.encode() * size, qos=1, retain=False, token=token)
-    refused = pump.until_event(TooLarge)
-    assert (refused.token, refused.limit_bytes) == ("large", 2000)
+    too_large = pump.until_event(TooLarge)
+    assert (too_large.token, too_large.limit_bytes) == ("large", 2000)
     pump.until(lambda: pump.done() == ["a", "b"])
     exact = 2000 - 3 - 3 - 2 - 1
     assert pump.session.publish(b"t", b"e" * exact, qos=1, retain=False, token="exact")
@@ -316,20 +316,20 @@ def test_a_publish_above_the_brokers_maximum_packet_size_holds_up_nothing(start:
 
 
 @BOTH
-def test_publishes_survive_links_that_are_cut_in_mid_flight(start: Start, version: Version) -> None:
-    """QoS 1 at least once, QoS 2 exactly once wherever the broker kept the session."""
+def test_publishes_survive_connection_resets_in_mid_flight(start: Start, version: Version) -> None:
+    """QoS 1 arrives at least once, and QoS 2 exactly once as long as the broker keeps the session."""
     bench = start("")
     reader = bench.paho(version=version)
     reader.subscribe("t/#", 2)
     pump = bench.pump(version)
     present = [pump.open().session_present]
     sent = 0
-    for turn in range(40):
+    for index in range(40):
         for _ in range(20):
             qos = 2 if present[-1] and sent % 2 else 1
             if pump.session.publish(b"t/%d" % qos, b"%d" % sent, qos=qos, retain=False, token=sent):
                 sent += 1
-        for _ in range(turn * 7 % 13):
+        for _ in range(index * 7 % 13):
             pump.turn(0.002)
         pump.cut()
         present.append(pump.open().session_present)
@@ -342,7 +342,7 @@ def test_publishes_survive_links_that_are_cut_in_mid_flight(start: Start, versio
     assert len(exactly_once) == len(set(exactly_once)) > 20
 
 
-def test_messages_that_came_while_the_link_was_down_are_delivered(start: Start) -> None:
+def test_messages_published_while_disconnected_are_delivered(start: Start) -> None:
     bench = start("")
     pump = bench.pump(Version.V5)
     pump.open()
@@ -354,8 +354,8 @@ def test_messages_that_came_while_the_link_was_down_are_delivered(start: Start) 
     pump.cut()
     writer.publish("cmd", b"one", qos=1)
     writer.publish("cmd", b"two", qos=2)
-    held = pump.messages()[0]
-    assert pump.session.acknowledge(held)
+    pending = pump.messages()[0]
+    assert pump.session.acknowledge(pending)
     assert pump.open().session_present is True
     pump.until(lambda: len(pump.messages()) == 3)
     assert sorted(m.payload for m in pump.messages()) == [b"held", b"one", b"two"]
@@ -367,7 +367,7 @@ def test_messages_that_came_while_the_link_was_down_are_delivered(start: Start) 
 
 
 @BOTH
-def test_keep_alive_and_a_broker_that_stops_answering(start: Start, version: Version) -> None:
+def test_keep_alive_detects_an_unresponsive_broker(start: Start, version: Version) -> None:
     bench = start("")
     pump = bench.pump(version, keep_alive_s=30, response_timeout_s=5)
     pump.open()
@@ -386,7 +386,7 @@ def test_keep_alive_and_a_broker_that_stops_answering(start: Start, version: Ver
     bench.broker.thaw()
 
 
-def test_the_broker_says_why_it_disconnects(start: Start) -> None:
+def test_disconnect_reason_of_the_broker_is_reported(start: Start) -> None:
     bench = start("")
     pump = bench.pump(Version.V5)
     pump.open()
@@ -405,7 +405,7 @@ def test_an_assigned_client_identifier_is_kept(start: Start) -> None:
     assert pump.session.client_id == assigned
 
 
-def test_a_broker_that_was_killed_is_resumed_as_new(start: Start) -> None:
+def test_publishes_are_resent_in_a_new_session_after_a_broker_restart(start: Start) -> None:
     bench = start("persistence false")
     pump = bench.pump(Version.V5)
     pump.open()

@@ -1,8 +1,9 @@
-"""Control packets to bytes and back, both versions: vectors, any packet, any bytes, tshark.
+"""Encoding and decoding of control packets in both versions: test vectors, property tests, fuzzing and
+tshark.
 
-Vectors that name a figure or a table are those of MQTT Version 5.0, OASIS Standard, 07 March 2019, or of MQTT
-Version 3.1.1, OASIS Standard, 29 October 2014. Others are ours: the clause beside them is the rule they obey
-or break.
+Vectors that name a figure or a table come from MQTT Version 5.0, OASIS Standard, 07 March 2019, or MQTT
+Version 3.1.1, OASIS Standard, 29 October 2014. The others were written for these tests, and cite the clause
+that they obey or break.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ from gateway.uplink.mqtt.wire.reasons import ReasonCode, describe
 from gateway.uplink.mqtt.wire.terms import VARINT_MAX, PacketType, Version
 from tests.uplink.mqtt.wire.dissect import dissect, fields
 
-relaxed = settings(deadline=None)  # others run on the same machine
+relaxed = settings(deadline=None)  # other tests share the machine
 TEXT = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=12)
 TOPIC = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0+#"), min_size=1, max_size=12)
 FILTER = st.sampled_from(["a", "a/b", "+", "#", "a/+/b", "/", "a/#", "$share/g/a/+", "$SYS/#"])
@@ -62,7 +63,7 @@ def u(bits: int) -> st.SearchStrategy[int]:
 
 
 def properties_of(carrier: Carrier) -> st.SearchStrategy[Properties]:
-    """Any properties this carrier may have, values from the table's ranges."""
+    """Return a strategy for the properties that this carrier allows, with values in the table's ranges."""
     by_name: dict[str, st.SearchStrategy[object]] = {}
     for row in TABLE.values():
         if carrier not in row.carriers or row.name == "topic_alias":
@@ -153,8 +154,8 @@ def packets(draw: st.DrawFn, version: Version) -> Packet:  # noqa: C901  # one c
                 retain_as_published=st.booleans(),
                 retain_handling=st.sampled_from(RetainHandling),
             )
-            plain = st.builds(Subscription, filter=FILTER, qos=st.integers(0, 2))
-            many = draw(st.lists(options | plain if v5 else plain, min_size=1, max_size=4))
+            basic = st.builds(Subscription, filter=FILTER, qos=st.integers(0, 2))
+            many = draw(st.lists(options | basic if v5 else basic, min_size=1, max_size=4))
             return Subscribe(
                 packet_id=draw(IDS), subscriptions=tuple(many), properties=props(Carrier.SUBSCRIBE)
             )
@@ -178,7 +179,7 @@ def packets(draw: st.DrawFn, version: Version) -> Packet:  # noqa: C901  # one c
 
 
 def split(encoded: bytes) -> tuple[int, bytes]:
-    """First byte and what follows the Remaining Length, which must be right."""
+    """Return the first byte and the body of a packet, and check its Remaining Length."""
     reader = Reader(encoded, where="test")
     first, length = reader.uint(1, "first"), reader.varint("length")
     assert length == reader.remaining()
@@ -188,7 +189,7 @@ def split(encoded: bytes) -> tuple[int, bytes]:
 @pytest.mark.parametrize("version", Version)
 @relaxed
 @given(data=st.data())
-def test_what_is_encoded_is_decoded(version: Version, data: st.DataObject) -> None:
+def test_encode_and_decode_round_trip(version: Version, data: st.DataObject) -> None:
     packet = data.draw(packets(version))
     first, body = split(encode(packet, version))
     assert decode(first, body, version) == packet
@@ -247,7 +248,7 @@ def test_variable_byte_integers_of_table_1_1(value: int, encoded: str) -> None:
 
 
 def test_a_variable_byte_integer_has_four_bytes_at_most() -> None:
-    with pytest.raises(RemoteProtocolError, match="fifth byte"):
+    with pytest.raises(RemoteProtocolError, match="continuation bit in the fourth byte"):
         Reader(bytes.fromhex("ff ff ff ff 01"), where="test").varint("value")
     for value in (-1, VARINT_MAX + 1):
         with pytest.raises(LocalProtocolError, match="268435455"):
@@ -266,7 +267,7 @@ def test_strings_carry_any_unicode_but_null() -> None:
 def test_connect_of_the_3_1_1_standard() -> None:
     """MQTT 3.1.1 §3.1.2.11, figure 3.6: user name, password, will QoS 1, clean session, keep alive 10.
 
-    That is the variable header; the payload is ours, in the order of §3.1.3.
+    The figure gives the variable header. The payload was written for this test, in the order of §3.1.3.
     """
     head = bytes.fromhex("00 04 4d 51 54 54 04 ce 00 0a")
     payload = bytes.fromhex("0001 63 0001 77 0001 70 0001 75 0001 78")
@@ -299,7 +300,7 @@ def test_an_acknowledgement_of_success_is_four_bytes_and_may_be_longer() -> None
     assert encode(packet, Version.V5) == bytes.fromhex("40 02 12 34")
     for body in ("1234", "1234 00", "1234 00 00"):
         assert decode(0x40, bytes.fromhex(body), Version.V5) == packet
-    with pytest.raises(RemoteProtocolError, match="1 bytes more"):
+    with pytest.raises(RemoteProtocolError, match="1 extra bytes"):
         decode(0x40, bytes.fromhex("1234 00"), Version.V311)
 
 
@@ -326,7 +327,7 @@ def test_an_acknowledgement_of_success_is_four_bytes_and_may_be_longer() -> None
         (0x20, "02 00 00", Version.V5, "3.2.2.1"),
         (0x20, "00 00 02 24 02", Version.V5, "maximum_qos"),
         (0x20, "00 00 03 21 0000", Version.V5, "receive_maximum"),
-        (0xD0, "00", Version.V5, "bytes more"),
+        (0xD0, "00", Version.V5, "extra bytes"),
         (0x82, "0001 00 0001 61 03", Version.V5, "3.8.3.1"),
         (0x82, "0001 00", Version.V5, "3.8.3"),
         (0xA2, "0001 00", Version.V5, "3.10.3"),
@@ -334,7 +335,7 @@ def test_an_acknowledgement_of_success_is_four_bytes_and_may_be_longer() -> None
         (0x10, "0004 4d515454 06 02 0000 0000", Version.V5, "3.1.2.2"),
     ],
 )
-def test_what_the_standard_forbids_is_named(first: int, body: str, version: Version, what: str) -> None:
+def test_decode_error_names_the_violated_rule(first: int, body: str, version: Version, what: str) -> None:
     with pytest.raises(RemoteProtocolError, match=what):
         decode(first, bytes.fromhex(body), version)
 
@@ -396,7 +397,7 @@ def test_what_the_standard_forbids_is_named(first: int, body: str, version: Vers
         (Auth(), Version.V311, "3.15"),
     ],
 )
-def test_what_must_not_be_sent_is_refused(packet: Packet, version: Version, what: str) -> None:
+def test_invalid_packet_cannot_be_encoded(packet: Packet, version: Version, what: str) -> None:
     with pytest.raises(LocalProtocolError, match=what):
         encode(packet, version)
 
@@ -427,7 +428,7 @@ def test_topic_filters(topic_filter: str, *, is_good: bool) -> None:
     assert (topics.filter_fault(topic_filter) == "") is is_good
 
 
-def test_publish_properties_are_what_the_server_reads() -> None:
+def test_publish_properties_round_trip() -> None:
     block = publish_properties(
         payload_is_utf8=True,
         message_expiry_s=60,
@@ -450,11 +451,11 @@ def test_publish_properties_are_what_the_server_reads() -> None:
 
 def test_reasons_are_described() -> None:
     assert describe(0x87) == "not authorized (0x87)"
-    assert describe(0x7E) == "reason code not in the standard (0x7e)"
+    assert describe(0x7E) == "non-standard reason code (0x7e)"
 
 
 @pytest.mark.interop
-def test_wireshark_reads_what_we_send_in_5_0(tmp_path: Path) -> None:
+def test_wireshark_dissects_mqtt_5_0_packets(tmp_path: Path) -> None:
     stream = b"".join(
         encode(packet, Version.V5)
         for packet in (
@@ -532,7 +533,7 @@ def test_wireshark_reads_what_we_send_in_5_0(tmp_path: Path) -> None:
 
 
 @pytest.mark.interop
-def test_wireshark_reads_what_we_send_in_3_1_1(tmp_path: Path) -> None:
+def test_wireshark_dissects_mqtt_3_1_1_packets(tmp_path: Path) -> None:
     stream = b"".join(
         encode(packet, Version.V311)
         for packet in (

@@ -1,4 +1,4 @@
-"""What a `ClientSession` publishes: packets, window, aliases, acknowledgements, refusals, misuse."""
+"""Publishing with a `ClientSession`: packets, window, aliases, acknowledgements, rejections and misuse."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import PacketType, Version
 from tests.uplink.mqtt.wire.script import Script, ack, flat, packets_in
 
-relaxed = settings(deadline=None)  # others run on the same machine
+relaxed = settings(deadline=None)  # other tests share the machine
 BOTH = pytest.mark.parametrize("version", Version)
 PUBREC, PUBREL, PUBCOMP = PacketType.PUBREC, PacketType.PUBREL, PacketType.PUBCOMP
 
@@ -47,7 +47,7 @@ def test_a_burst_of_acknowledgements_is_one_event(version: Version) -> None:
 
 
 @BOTH
-def test_a_publish_is_encoded_as_the_codec_does(version: Version) -> None:
+def test_session_encodes_a_publish_like_the_codec(version: Version) -> None:
     """Sizes around each step of the Remaining Length, with and without properties (MQTT 5.0 §1.5.5)."""
     block = publish_properties(content_type="c" * 130)
     for size in (0, 100, 116, 121, 125, 130, 16_370, 16_378, 16_384, 70_000):
@@ -79,28 +79,28 @@ def test_a_publish_is_encoded_as_the_codec_does(version: Version) -> None:
     aliases=st.integers(0, 2),
     room=st.integers(0, 4000),
 )
-def test_a_block_goes_out_as_its_messages_would_one_by_one(
+def test_publish_block_is_equivalent_to_individual_publishes(
     version: Version, messages: list[tuple[bytes, bytes]], qos: int, window: int, aliases: int, room: int
 ) -> None:
     limits = Properties(receive_maximum=window, topic_alias_maximum=aliases, maximum_packet_size=400)
-    in_block, one_by_one = Script(version), Script(version)
-    for script in (in_block, one_by_one):
+    in_block, individually = Script(version), Script(version)
+    for script in (in_block, individually):
         script.connect(limits if version is Version.V5 else Properties())
-        script.publish("first", topic=b"a", qos=1)  # so that a packet identifier is taken
-    taken, size_bytes = in_block.session.publish_block(
+        script.publish("first", topic=b"a", qos=1)  # use up one packet identifier
+    accepted, size_bytes = in_block.session.publish_block(
         messages, qos=qos, retain=False, token="t", size_bytes_max=room
     )
-    wanted = wanted_bytes = 0
+    expected = expected_bytes = 0
     for topic, payload in messages:
-        if wanted_bytes >= room or not one_by_one.publish("t", qos=qos, topic=topic, payload=payload):
+        if expected_bytes >= room or not individually.publish("t", qos=qos, topic=topic, payload=payload):
             break
-        wanted, wanted_bytes = wanted + 1, wanted_bytes + len(topic) + len(payload)
-    assert (taken, size_bytes) == (wanted, wanted_bytes)
-    assert in_block.session.to_send(0) == one_by_one.session.to_send(0)
-    assert in_block.session.unacknowledged() == one_by_one.session.unacknowledged()
+        expected, expected_bytes = expected + 1, expected_bytes + len(topic) + len(payload)
+    assert (accepted, size_bytes) == (expected, expected_bytes)
+    assert in_block.session.to_send(0) == individually.session.to_send(0)
+    assert in_block.session.unacknowledged() == individually.session.unacknowledged()
 
 
-def test_qos_0_is_done_when_the_wire_drained() -> None:
+def test_qos_0_completes_when_the_output_is_drained() -> None:
     script = Script(in_flight_max=2)
     script.connect()
     assert script.publish("a", qos=0)
@@ -114,7 +114,7 @@ def test_qos_0_is_done_when_the_wire_drained() -> None:
     assert script.publish("d", qos=0) is False
 
 
-def test_qos_0_given_out_but_not_drained_comes_back() -> None:
+def test_undrained_qos_0_is_reported_as_unsent() -> None:
     script = Script()
     script.connect()
     script.publish("a", qos=0)
@@ -139,22 +139,22 @@ def test_qos_2_takes_four_packets(version: Version) -> None:
 
 
 @pytest.mark.parametrize(("qos", "answer"), [(1, PacketType.PUBACK), (2, PUBREC)])
-def test_a_rejected_publish_frees_its_place(qos: int, answer: PacketType) -> None:
+def test_rejected_publish_frees_its_window_slot(qos: int, answer: PacketType) -> None:
     script = Script(in_flight_max=1)
     script.connect()
     assert script.publish("a", qos=qos)
     assert script.publish("b", qos=qos) is False
     script.out()
-    refusal = Acknowledgement(
+    rejection = Acknowledgement(
         type=answer, packet_id=1, reason=0x97, properties=Properties(reason_string="quota of the tenant")
     )
-    assert script.say(refusal) == [Rejected(token="a", reason=0x97, reason_string="quota of the tenant")]
+    assert script.say(rejection) == [Rejected(token="a", reason=0x97, reason_string="quota of the tenant")]
     assert script.session.quota == 1
     assert script.out() == []
 
 
-def test_reasons_of_success_and_reasons_not_in_the_table() -> None:
-    """MQTT 5.0 §2.4: below 0x80 is success; a code that is not listed decides by that too."""
+def test_reason_codes_are_classified_by_value_even_if_unknown() -> None:
+    """MQTT 5.0 §2.4: a code below 0x80 means success. This also applies to codes that are not listed."""
     script = Script()
     script.connect()
     for token in range(4):
@@ -170,7 +170,7 @@ def test_reasons_of_success_and_reasons_not_in_the_table() -> None:
 
 
 @pytest.mark.parametrize(("qos", "answer"), [(1, PUBREC), (1, PUBCOMP), (2, PacketType.PUBACK), (2, PUBCOMP)])
-def test_an_answer_of_the_wrong_kind(qos: int, answer: PacketType) -> None:
+def test_acknowledgement_of_the_wrong_type_is_a_protocol_error(qos: int, answer: PacketType) -> None:
     script = Script()
     script.connect()
     script.publish("a", qos=qos)
@@ -178,7 +178,7 @@ def test_an_answer_of_the_wrong_kind(qos: int, answer: PacketType) -> None:
         script.say(ack(1, answer))
 
 
-def test_answers_to_nothing_are_counted_and_harmless() -> None:
+def test_stray_acknowledgements_are_counted_and_harmless() -> None:
     script = Script()
     script.connect()
     assert script.say(ack(9), ack(9, PUBREC), ack(9, PUBCOMP), ack(9, PUBREC, 0x91), ack(9, PUBREL)) == []
@@ -192,7 +192,7 @@ def test_answers_to_nothing_are_counted_and_harmless() -> None:
 
 
 def test_the_receive_maximum_of_the_server_is_the_window() -> None:
-    """MQTT 5.0 §3.3.4 and §4.9: QoS 0 is outside of it."""
+    """MQTT 5.0 §3.3.4 and §4.9: QoS 0 does not count towards it."""
     script = Script(in_flight_max=100)
     script.connect(Properties(receive_maximum=3))
     assert [script.publish(i, qos=1 + i % 2) for i in range(4)] == [True, True, True, False]
@@ -207,8 +207,8 @@ def test_the_receive_maximum_of_the_server_is_the_window() -> None:
     assert script.session.quota == 2
 
 
-def test_3_1_1_has_a_small_window_of_its_own_for_qos_2() -> None:
-    """Its server has no Receive Maximum; mosquitto 2.0.11 acknowledges and loses what is too much."""
+def test_3_1_1_has_a_separate_small_window_for_qos_2() -> None:
+    """MQTT 3.1.1 has no Receive Maximum, and Mosquitto 2.0.11 acknowledges but drops the excess."""
     script = Script(Version.V311, qos_2_in_flight_max=2, outgoing_packet_size_max=30)
     script.connect()
     assert [script.publish(token, qos=2) for token in "abc"] == [True, True, False]
@@ -223,7 +223,7 @@ def test_3_1_1_has_a_small_window_of_its_own_for_qos_2() -> None:
 
 
 def test_packet_identifiers_are_not_reused_while_in_flight() -> None:
-    """MQTT 5.0 §2.2.1: 65,535 of them, and requests take from the same."""
+    """MQTT 5.0 §2.2.1: there are 65,535 identifiers, shared by publishes and requests."""
     script = Script(in_flight_max=65_471)
     script.connect()
     for token in range(65_471):
@@ -249,8 +249,8 @@ def test_packet_identifiers_are_not_reused_while_in_flight() -> None:
     assert script.session.in_flight == 65_471
 
 
-def test_what_the_server_does_not_take_is_refused_before_it_is_sent() -> None:
-    """MQTT 5.0 §3.2.2.3.4, §3.2.2.3.5, §3.2.2.3.6; the next publish is not held up."""
+def test_publish_that_the_server_does_not_support_is_rejected_locally() -> None:
+    """MQTT 5.0 §3.2.2.3.4, §3.2.2.3.5, §3.2.2.3.6. The next publish is not delayed."""
     script = Script()
     script.connect(Properties(maximum_qos=1, retain_available=0, maximum_packet_size=50))
     assert script.publish("qos", qos=2)
@@ -258,14 +258,14 @@ def test_what_the_server_does_not_take_is_refused_before_it_is_sent() -> None:
     assert script.publish("large", payload=b"x" * 44)
     assert script.publish("exact", payload=b"x" * 42)
     assert script.session.deadline_ns() == 0
-    refused = script.session.on_deadline(0)
-    assert [(type(event), event.token) for event in refused if isinstance(event, Rejected | TooLarge)] == [
+    events = script.session.on_deadline(0)
+    assert [(type(event), event.token) for event in events if isinstance(event, Rejected | TooLarge)] == [
         (Rejected, "qos"),
         (Rejected, "retain"),
         (TooLarge, "large"),
     ]
-    assert [event.reason for event in refused if isinstance(event, Rejected)] == [0x9B, 0x9A]
-    assert TooLarge(token="large", size_bytes=52, limit_bytes=50) in refused
+    assert [event.reason for event in events if isinstance(event, Rejected)] == [0x9B, 0x9A]
+    assert TooLarge(token="large", size_bytes=52, limit_bytes=50) in events
     (stream,) = script.session.to_send(0)
     assert len(stream) == 50
     assert script.session.in_flight == 1
@@ -278,18 +278,20 @@ def test_nothing_above_the_servers_maximum_packet_size_is_ever_sent(
 ) -> None:
     script = Script()
     script.connect(Properties(maximum_packet_size=limit, topic_alias_maximum=2))
-    for turn in range(3):
-        assert script.publish(turn, topic=b"t" * topic, payload=b"x" * size, qos=qos)
+    for token in range(3):
+        assert script.publish(token, topic=b"t" * topic, payload=b"x" * size, qos=qos)
         sent = script.session.to_send(0)
-        assert all(len(one) <= limit for one in sent)
+        assert all(len(chunk) <= limit for chunk in sent)
         events = script.session.on_deadline(0)
         assert bool(sent) is not bool(events)
         needed = 2 + 2 + topic + (2 if qos else 0) + 1 + size
         assert bool(sent) is (needed <= limit)
 
 
-def test_hot_topics_take_an_alias_with_their_second_publish() -> None:
-    """MQTT 5.0 §3.3.2.3.4, within the Topic Alias Maximum of the server, which ends with the link."""
+def test_topic_gets_an_alias_on_its_second_publish() -> None:
+    """MQTT 5.0 §3.3.2.3.4: aliases stay within the server's Topic Alias Maximum, and end with
+    the connection.
+    """
     script = Script()
     script.connect(Properties(topic_alias_maximum=2))
     for topic in (b"once", b"hot", b"hot", b"hot", b"warm", b"warm", b"late", b"late", b"hot", b"warm"):
@@ -309,8 +311,8 @@ def test_hot_topics_take_an_alias_with_their_second_publish() -> None:
     ]
     script.lose()
     script.connect(Properties(topic_alias_maximum=2), session_present=True)
-    again = [(p.topic, p.properties.topic_alias) for p in script.out() if isinstance(p, Publish)]
-    assert [topic for topic, _ in again] == [
+    resent = [(p.topic, p.properties.topic_alias) for p in script.out() if isinstance(p, Publish)]
+    assert [topic for topic, _ in resent] == [
         "once",
         "hot",
         "hot",
@@ -322,7 +324,7 @@ def test_hot_topics_take_an_alias_with_their_second_publish() -> None:
         "hot",
         "warm",
     ]
-    assert {alias for _, alias in again} == {None}
+    assert {alias for _, alias in resent} == {None}
     for topic in (b"hot", b"hot"):
         script.publish(topic, topic=topic, payload=b"x", properties=publish_properties(content_type="j"))
     assert [(p.topic, p.properties.topic_alias) for p in script.out() if isinstance(p, Publish)] == [
@@ -345,7 +347,9 @@ def test_hot_topics_take_an_alias_with_their_second_publish() -> None:
         ({"properties": b"\x23\x00\x01"}, "alias|3.1.1"),
     ],
 )
-def test_misuse_is_loud_and_takes_nothing(version: Version, arguments: dict[str, Any], what: str) -> None:
+def test_invalid_publish_raises_and_queues_nothing(
+    version: Version, arguments: dict[str, Any], what: str
+) -> None:
     script = Script(version)
     script.connect()
     with pytest.raises(LocalProtocolError, match=what):
@@ -354,7 +358,7 @@ def test_misuse_is_loud_and_takes_nothing(version: Version, arguments: dict[str,
     assert script.session.in_flight == 0
 
 
-def test_verbs_out_of_turn() -> None:
+def test_calls_in_the_wrong_state_are_rejected() -> None:
     script = Script()
     for call in (
         lambda: script.session.receive(b"", 0),
@@ -385,6 +389,6 @@ def test_verbs_out_of_turn() -> None:
         {"client_id": "", "version": Version.V311},
     ],
 )
-def test_settings_that_mqtt_does_not_allow(wrong: dict[str, Any]) -> None:
+def test_settings_that_mqtt_does_not_allow_are_rejected(wrong: dict[str, Any]) -> None:
     with pytest.raises(LocalProtocolError, match="expected"):
         Settings(**({"client_id": "gw"} | wrong))

@@ -1,4 +1,4 @@
-"""A `ClientSession` subscribes and receives."""
+"""Subscribing and receiving with a `ClientSession`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.uplink.mqtt.wire.session_rig import BOTH, PUBCOMP, PUBREC, PUBREL
 
 @BOTH
 @pytest.mark.parametrize(("qos", "answer"), [(1, PacketType.PUBACK), (2, PUBREC)])
-def test_messages_are_acknowledged_when_the_owner_says_so_in_their_order(
+def test_manual_acknowledgements_are_sent_in_order_of_arrival(
     version: Version, qos: int, answer: PacketType
 ) -> None:
     """MQTT 5.0 §4.6 and 3.1.1 §4.6: PUBACK and PUBREC in the order of arrival."""
@@ -49,7 +49,7 @@ def test_messages_are_acknowledged_when_the_owner_says_so_in_their_order(
     assert script.session.acknowledge(messages[0]) is False
 
 
-def test_a_message_can_be_refused_in_5_0_and_is_acknowledged_in_3_1_1() -> None:
+def test_message_can_be_rejected_in_5_0_but_is_acknowledged_in_3_1_1() -> None:
     for version in Version:
         script = Script(version)
         script.connect()
@@ -59,7 +59,7 @@ def test_a_message_can_be_refused_in_5_0_and_is_acknowledged_in_3_1_1() -> None:
         assert script.out() == [ack(1, reason=0x87 if version is Version.V5 else 0)]
 
 
-def test_acknowledging_twice_before_its_turn_is_misuse() -> None:
+def test_acknowledging_a_pending_message_twice_is_an_error() -> None:
     script = Script()
     script.connect()
     _, second = script.say(*(Publish(topic="c", payload=b"", qos=1, packet_id=i) for i in (1, 2)))
@@ -71,25 +71,25 @@ def test_acknowledging_twice_before_its_turn_is_misuse() -> None:
 
 @BOTH
 def test_qos_2_is_delivered_exactly_once(version: Version) -> None:
-    """MQTT 5.0 §4.3.3: by packet identifier, until PUBREL."""
+    """MQTT 5.0 §4.3.3: duplicates are detected by packet identifier until PUBREL."""
     script = Script(version)
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=2, packet_id=5)
-    again = msgspec.structs.replace(publish, dup=True)
+    duplicate = msgspec.structs.replace(publish, dup=True)
     (message,) = script.say(publish)
-    assert script.say(again) == []
+    assert script.say(duplicate) == []
     assert script.out() == []
     assert isinstance(message, Message)
     script.session.acknowledge(message)
     assert script.out() == [ack(5, PUBREC)]
-    assert script.say(again) == []
+    assert script.say(duplicate) == []
     assert script.out() == [ack(5, PUBREC)]
     assert script.say(ack(5, PUBREL)) == []
     assert script.out() == [ack(5, PUBCOMP)]
     assert len(script.say(publish)) == 1
 
 
-def test_a_refused_qos_2_message_frees_its_identifier() -> None:
+def test_rejected_qos_2_message_frees_its_identifier() -> None:
     script = Script(receive_maximum=1, receive_overrun_max=0)
     script.connect()
     for _ in range(3):
@@ -113,7 +113,7 @@ def test_a_refused_qos_2_message_frees_its_identifier() -> None:
         ([Auth(reason=0x18)], "AUTH"),
     ],
 )
-def test_a_server_that_overruns_our_limits(packets: list[Packet], what: str) -> None:
+def test_server_that_exceeds_the_client_limits_is_disconnected(packets: list[Packet], what: str) -> None:
     script = Script(receive_maximum=2, receive_overrun_max=0, topic_alias_maximum=2)
     script.connect()
     with pytest.raises(RemoteProtocolError, match=what):
@@ -170,12 +170,12 @@ def test_messages_come_with_all_their_properties_and_aliases_resolved() -> None:
         script.say(Publish(topic="", payload=b"", properties=Properties(topic_alias=1)))
 
 
-def test_a_server_that_miscounts_our_receive_maximum_is_borne_up_to_a_limit() -> None:
+def test_receive_maximum_overrun_is_tolerated_up_to_a_limit() -> None:
     script = Script(receive_maximum=2, receive_overrun_max=3)
     script.connect()
     messages = [Publish(topic="c", payload=b"", qos=1, packet_id=i) for i in range(1, 7)]
     assert len(script.say(*messages[:5])) == 5
-    with pytest.raises(RemoteProtocolError, match="found 6 messages"):
+    with pytest.raises(RemoteProtocolError, match="found 6 unacknowledged QoS 1 and 2 messages"):
         script.say(messages[5])
 
 
@@ -202,7 +202,7 @@ def test_subscribe_and_unsubscribe(version: Version) -> None:
     ]
 
 
-def test_what_the_server_does_not_support_is_not_asked() -> None:
+def test_unsupported_subscriptions_are_not_sent() -> None:
     """MQTT 5.0 §3.2.2.3.11 to §3.2.2.3.13."""
     script = Script()
     script.connect(
@@ -212,8 +212,8 @@ def test_what_the_server_does_not_support_is_not_asked() -> None:
             subscription_identifier_available=0,
         )
     )
-    wanted = [Subscription(filter=name) for name in ("a/#", "plain", "$share/g/b")]
-    request = script.session.subscribe(wanted, 0, subscription_identifier=4)
+    subscriptions = [Subscription(filter=name) for name in ("a/#", "plain", "$share/g/b")]
+    request = script.session.subscribe(subscriptions, 0, subscription_identifier=4)
     assert script.out() == [Subscribe(packet_id=request, subscriptions=(Subscription(filter="plain"),))]
     assert script.say(Suback(packet_id=request, reasons=(0,))) == [
         Subscribed(request=request, results=(0xA2, 0, 0x9E))
@@ -223,7 +223,7 @@ def test_what_the_server_does_not_support_is_not_asked() -> None:
     assert script.out() == []
 
 
-def test_subscription_identifiers_and_user_properties_go_along() -> None:
+def test_subscription_identifiers_and_user_properties_are_sent() -> None:
     script = Script()
     script.connect()
     script.session.subscribe(
@@ -234,13 +234,13 @@ def test_subscription_identifiers_and_user_properties_go_along() -> None:
     assert packet.properties == Properties(subscription_identifiers=(9,), user_properties=(("k", "v"),))
 
 
-def test_an_answer_must_fit_its_request() -> None:
-    for answer in (Suback(packet_id=1, reasons=(0, 0)), Unsuback(packet_id=1, reasons=(0,))):
+def test_response_must_match_its_request() -> None:
+    for response in (Suback(packet_id=1, reasons=(0, 0)), Unsuback(packet_id=1, reasons=(0,))):
         script = Script()
         script.connect()
         script.session.subscribe([Subscription(filter="a")], 0)
         with pytest.raises(RemoteProtocolError, match=r"reason codes|packet identifier"):
-            script.say(answer)
+            script.say(response)
 
 
 def test_requests_are_bounded_and_checked() -> None:

@@ -1,4 +1,4 @@
-"""One `ClientSession` over several links: what was not acknowledged goes out again."""
+"""One `ClientSession` across several connections: unacknowledged publishes are resent."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.uplink.mqtt.wire.reasons import ReasonCode
 from gateway.uplink.mqtt.wire.terms import PacketType, Version
 from tests.uplink.mqtt.wire.script import Script, ack, flat
 
-relaxed = settings(deadline=None)  # others run on the same machine
+relaxed = settings(deadline=None)  # other tests share the machine
 BOTH = pytest.mark.parametrize("version", Version)
 PUBREC, PUBREL, PUBCOMP = PacketType.PUBREC, PacketType.PUBREL, PacketType.PUBCOMP
 
@@ -25,8 +25,8 @@ def sent_again(script: Script) -> list[tuple[int, bytes, bool]]:
 
 
 @BOTH
-def test_the_first_link_is_clean_and_the_next_one_resumes(version: Version) -> None:
-    """MQTT 5.0 §3.2.2.1.1: without state of our own a present session must not be accepted."""
+def test_first_connection_is_clean_and_the_next_one_resumes(version: Version) -> None:
+    """MQTT 5.0 §3.2.2.1.1: a client without session state must not accept Session Present."""
     script = Script(version)
     assert script.connect().clean_start is True
     script.lose()
@@ -42,7 +42,7 @@ def test_the_first_link_is_clean_and_the_next_one_resumes(version: Version) -> N
 
 
 @BOTH
-def test_with_the_session_present_publishes_go_out_again_as_duplicates_in_order(version: Version) -> None:
+def test_publishes_are_resent_in_order_as_duplicates_if_the_session_is_present(version: Version) -> None:
     """MQTT 5.0 §4.4 and §4.6, 3.1.1 §4.4: original packet identifiers, original order, DUP."""
     script = Script(version)
     script.connect()
@@ -61,7 +61,7 @@ def test_with_the_session_present_publishes_go_out_again_as_duplicates_in_order(
 
 
 @BOTH
-def test_without_the_session_they_go_out_as_new_with_their_tokens(version: Version) -> None:
+def test_publishes_are_resent_as_new_with_their_tokens_if_the_session_is_lost(version: Version) -> None:
     script = Script(version)
     script.connect()
     script.publish("a", payload=b"a")
@@ -76,7 +76,7 @@ def test_without_the_session_they_go_out_as_new_with_their_tokens(version: Versi
 
 
 @BOTH
-def test_a_qos_2_publish_goes_on_with_pubrel(version: Version) -> None:
+def test_qos_2_publish_resumes_with_pubrel(version: Version) -> None:
     """MQTT 5.0 §4.3.3 and §4.4: after PUBREC the PUBLISH is never sent again; PUBRELs keep their order."""
     script = Script(version)
     script.connect()
@@ -92,7 +92,7 @@ def test_a_qos_2_publish_goes_on_with_pubrel(version: Version) -> None:
     assert flat(script.say(ack(1, PUBCOMP), ack(2, PUBCOMP))) == [("done", "a"), ("done", "b")]
 
 
-def test_a_lost_pubcomp_is_no_failure_while_recovering_and_one_otherwise() -> None:
+def test_pubcomp_not_found_is_success_only_during_recovery() -> None:
     """MQTT 5.0 §3.7.2.1, Packet Identifier not found."""
     not_found = ReasonCode.PACKET_IDENTIFIER_NOT_FOUND
     script = Script()
@@ -109,7 +109,7 @@ def test_a_lost_pubcomp_is_no_failure_while_recovering_and_one_otherwise() -> No
 
 
 def test_a_smaller_window_after_resumption_is_honoured_and_new_publishes_wait() -> None:
-    """MQTT 5.0 §4.9: the quota of the new link; §4.6: what is older goes first."""
+    """MQTT 5.0 §4.9: the quota of the new connection applies. §4.6: older messages go first."""
     script = Script()
     script.connect()
     for token in range(5):
@@ -130,7 +130,7 @@ def test_a_smaller_window_after_resumption_is_honoured_and_new_publishes_wait() 
     assert sent_again(script) == [(6, b"", False)]
 
 
-def test_what_the_next_server_does_not_take_comes_back_and_holds_up_nothing() -> None:
+def test_publishes_that_the_new_server_does_not_support_are_rejected() -> None:
     script = Script()
     script.connect()
     script.publish("large", payload=b"x" * 100)
@@ -151,14 +151,14 @@ def test_what_the_next_server_does_not_take_comes_back_and_holds_up_nothing() ->
     assert script.say(ack(4)) == [Acknowledged(["good"])]
 
 
-_WHY = "not sent: the server announced that it does not take this"
+_WHY = "not sent: the server announced that it does not support this"
 
 
-def test_an_identifier_a_resumed_server_may_hold_as_received_is_not_used_again(
+def test_identifier_that_a_resumed_server_may_still_hold_is_not_reused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A new QoS 2 publish under it would be taken for the old one and be swallowed (MQTT 5.0 §4.3.3)."""
-    monkeypatch.setattr("gateway.uplink.mqtt.wire.outgoing.PACKET_ID_MAX", 99)  # they begin anew soon
+    """A new QoS 2 publish with that identifier would be dropped as a duplicate (MQTT 5.0 §4.3.3)."""
+    monkeypatch.setattr("gateway.uplink.mqtt.wire.outgoing.PACKET_ID_MAX", 99)  # wrap around early
     script = Script()
     script.connect()
     script.publish("large", payload=b"x" * 100, qos=2)
@@ -183,7 +183,7 @@ def test_an_identifier_a_resumed_server_may_hold_as_received_is_not_used_again(
     assert script.session.in_flight == 0
 
 
-def test_a_request_dies_with_its_link_and_frees_its_identifier() -> None:
+def test_request_is_discarded_on_connection_loss_and_frees_its_identifier() -> None:
     script = Script()
     script.connect()
     request = script.session.subscribe([Subscription(filter="a")], 0)
@@ -197,7 +197,7 @@ def test_a_request_dies_with_its_link_and_frees_its_identifier() -> None:
 
 
 @BOTH
-def test_a_qos_1_message_of_a_lost_link_comes_again_and_its_old_acknowledge_is_too_late(
+def test_qos_1_message_is_redelivered_after_reconnect_and_stale_ack_is_ignored(
     version: Version,
 ) -> None:
     script = Script(version)
@@ -217,8 +217,8 @@ def test_a_qos_1_message_of_a_lost_link_comes_again_and_its_old_acknowledge_is_t
 
 
 @BOTH
-def test_a_qos_2_message_is_not_delivered_twice_over_a_lost_link(version: Version) -> None:
-    """Acknowledged while no link was up: PUBREC follows when the server asks again (MQTT 5.0 §4.3.3)."""
+def test_qos_2_message_is_not_delivered_twice_after_a_reconnect(version: Version) -> None:
+    """If acknowledged while disconnected, PUBREC is sent when the server resends (MQTT 5.0 §4.3.3)."""
     script = Script(version)
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=2, packet_id=9)
@@ -236,7 +236,7 @@ def test_a_qos_2_message_is_not_delivered_twice_over_a_lost_link(version: Versio
     assert script.out() == [ack(9, PUBCOMP)]
 
 
-def test_a_held_qos_2_message_survives_and_dies_with_the_session_only() -> None:
+def test_pending_qos_2_message_survives_reconnects_but_not_the_session() -> None:
     script = Script()
     script.connect()
     publish = Publish(topic="c", payload=b"x", qos=2, packet_id=9)
@@ -254,11 +254,11 @@ def test_a_held_qos_2_message_survives_and_dies_with_the_session_only() -> None:
     assert script.session.acknowledge(message) is False
 
 
-# Anything at all
+# Property test
 
 
 class Peer:
-    """A server with a session that loses packets when the link is cut, and counts what it was given."""
+    """A server with a session that records the payloads it receives, and loses packets on a disconnect."""
 
     def __init__(self) -> None:
         self.taken: list[bytes] = []
@@ -276,9 +276,9 @@ class Peer:
                     self.taken.append(packet.payload)
                 self.answers.append(ack(packet.packet_id, PUBREC))
             elif isinstance(packet, Acknowledgement) and packet.type is PUBREL:
-                known = packet.packet_id in self.received
+                was_received = packet.packet_id in self.received
                 self.received.discard(packet.packet_id)
-                self.answers.append(ack(packet.packet_id, PUBCOMP, 0 if known else 0x92))
+                self.answers.append(ack(packet.packet_id, PUBCOMP, 0 if was_received else 0x92))
 
     def forget(self) -> None:
         self.received.clear()
@@ -286,8 +286,8 @@ class Peer:
 
 @relaxed
 @given(data=st.data())
-def test_every_token_comes_back_once_whatever_happens_to_the_links(data: st.DataObject) -> None:
-    """QoS 1 at least once; QoS 2 exactly once while the server keeps the session; each token once."""
+def test_every_token_is_returned_once_despite_any_disconnects(data: st.DataObject) -> None:
+    """QoS 1 arrives at least once, and QoS 2 exactly once while the server keeps the session."""
     script, peer = Script(in_flight_max=6), Peer()
     script.connect()
     events: list[Event] = []
@@ -302,12 +302,12 @@ def test_every_token_comes_back_once_whatever_happens_to_the_links(data: st.Data
         elif step == "move":
             peer.take(list(script.out()))
             events += script.drain()
-            some = data.draw(st.integers(0, len(peer.answers)))
-            events += script.say(*peer.answers[:some])
-            del peer.answers[:some]
+            count = data.draw(st.integers(0, len(peer.answers)))
+            events += script.say(*peer.answers[:count])
+            del peer.answers[:count]
         else:
             if data.draw(st.booleans()):
-                peer.take(list(script.out()))  # arrived, and the answers are lost
+                peer.take(list(script.out()))  # the packets arrive, but the responses are lost
             events += script.lose()
             peer.answers.clear()
             if step == "forget":

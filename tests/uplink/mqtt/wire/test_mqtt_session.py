@@ -1,4 +1,4 @@
-"""One link of a `ClientSession`: handshake, limits, keep alive, violations."""
+"""One connection of a `ClientSession`: handshake, limits, keep alive and protocol violations."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_connect_of_3_1_1_has_no_properties() -> None:
     )
 
 
-def test_what_connack_grants_is_in_force() -> None:
+def test_connack_properties_take_effect() -> None:
     """MQTT 5.0 §3.2.2.3: server keep alive, assigned identifier, session expiry and the rest."""
     script = Script(client_id="", keep_alive_s=60)
     script.connect(
@@ -132,7 +132,7 @@ def test_what_connack_grants_is_in_force() -> None:
     [(Version.V5, 0x86, 0x86), (Version.V5, 0x9D, 0x9D)]
     + [(Version.V311, code, reason) for code, reason in enumerate((0x84, 0x85, 0x88, 0x86, 0x87), start=1)],
 )
-def test_a_refusal_says_why(version: Version, code: int, reason: int) -> None:
+def test_rejected_connection_reports_its_reason(version: Version, code: int, reason: int) -> None:
     script = Script(version)
     script.session.connect(0)
     more = Properties(reason_string="why", server_reference="b:1") if version is Version.V5 else Properties()
@@ -146,8 +146,8 @@ def test_a_refusal_says_why(version: Version, code: int, reason: int) -> None:
     assert script.session.deadline_ns() is None
 
 
-def test_a_server_of_3_1_1_refuses_5_0_in_its_own_form() -> None:
-    """MQTT 3.1.1 §3.1.2.2: an unacceptable level is answered with return code 1, without properties."""
+def test_3_1_1_connack_in_response_to_a_5_0_connect_is_understood() -> None:
+    """MQTT 3.1.1 §3.1.2.2: an unacceptable protocol level gets return code 1, without properties."""
     script = Script()
     script.session.connect(0)
     (event,) = script.session.receive(bytes.fromhex("20 02 00 01"), 0)
@@ -160,10 +160,10 @@ def test_a_server_of_3_1_1_refuses_5_0_in_its_own_form() -> None:
     ("stream", "what"),
     [
         ("d0 00", "expected CONNACK"),
-        ("20 03 01 00 00", "3.2.2.1.1"),  # Session Present on the first, clean link
+        ("20 03 01 00 00", "3.2.2.1.1"),  # Session Present on the first, clean connection
         ("20 03 00 01 00", "3.2.2.2"),
-        ("20 03 00 00 00 20 03 00 00 00", "CONNACK"),  # a second one
-        ("20 03 00 00 00 f0 00", "AUTH"),  # without an Authentication Method of ours, §4.12
+        ("20 03 00 00 00 20 03 00 00 00", "CONNACK"),  # a second CONNACK
+        ("20 03 00 00 00 f0 00", "AUTH"),  # the client sent no Authentication Method, §4.12
         ("20 03 00 00 00 82 06 00 01 00 00 01 61 00", "2.1.3|SUBSCRIBE|bytes"),
         ("20 03 00 00 00 c0 00", "PINGREQ"),
         ("20 03 00 00 00 90 04 00 05 00 00", "packet identifier 5"),
@@ -172,7 +172,7 @@ def test_a_server_of_3_1_1_refuses_5_0_in_its_own_form() -> None:
         ("48 54 54 50", "expected CONNACK"),  # an HTTP server: "HTTP"
     ],
 )
-def test_a_server_that_breaks_the_protocol(stream: str, what: str) -> None:
+def test_protocol_violation_by_the_server_ends_the_session(stream: str, what: str) -> None:
     script = Script()
     script.session.connect(0)
     script.out()
@@ -182,7 +182,7 @@ def test_a_server_that_breaks_the_protocol(stream: str, what: str) -> None:
     assert script.publish("t") is False
 
 
-def test_3_1_1_knows_no_disconnect_from_the_server() -> None:
+def test_3_1_1_rejects_server_disconnect_and_unknown_return_codes() -> None:
     script = Script(Version.V311)
     script.connect()
     with pytest.raises(RemoteProtocolError, match="DISCONNECT"):
@@ -194,8 +194,11 @@ def test_3_1_1_knows_no_disconnect_from_the_server() -> None:
         script.session.receive(bytes.fromhex("20 02 00 06"), 0)
 
 
-def test_the_server_is_told_what_it_broke_and_nothing_understood_is_lost() -> None:
-    """MQTT 5.0 §4.13.1: DISCONNECT with the reason; the events before it come with `lost`."""
+def test_violation_is_reported_to_the_server_and_earlier_events_are_kept() -> None:
+    """MQTT 5.0 §4.13.1: DISCONNECT carries the reason.
+
+    `lost` returns the events from before the violation.
+    """
     script = Script()
     script.connect()
     assert script.publish("a")
@@ -206,10 +209,10 @@ def test_the_server_is_told_what_it_broke_and_nothing_understood_is_lost() -> No
     assert script.lose() == [Acknowledged(["a"])]
 
 
-# Ends, time
+# Disconnects and timeouts
 
 
-def test_the_server_says_goodbye() -> None:
+def test_disconnect_from_the_server_is_reported() -> None:
     script = Script()
     script.connect()
     properties = Properties(reason_string="maintenance", server_reference="b2:1883")
@@ -247,7 +250,7 @@ def test_disconnect_with_reason_and_session_expiry() -> None:
         old.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
 
 
-def test_a_ping_goes_out_when_nothing_else_did() -> None:
+def test_ping_is_sent_only_when_the_connection_is_idle() -> None:
     """MQTT 5.0 §3.1.2.10."""
     script = Script(keep_alive_s=10, response_timeout_s=3)
     script.connect()
@@ -269,7 +272,7 @@ def test_a_ping_goes_out_when_nothing_else_did() -> None:
     assert script.session.deadline_ns() == 24 * S
 
 
-def test_a_server_that_falls_silent_is_found_also_while_we_send() -> None:
+def test_unresponsive_server_is_detected_while_the_client_is_sending() -> None:
     script = Script(keep_alive_s=10, response_timeout_s=3)
     script.connect()
     for second in range(1, 10):
@@ -287,7 +290,7 @@ def test_a_server_that_falls_silent_is_found_also_while_we_send() -> None:
     assert script.session.deadline_ns() is None
 
 
-def test_a_slow_server_that_still_sends_is_not_dead() -> None:
+def test_slow_server_that_still_sends_does_not_time_out() -> None:
     script = Script(keep_alive_s=10, response_timeout_s=3)
     script.connect()
     script.session.on_deadline(10 * S)
@@ -297,7 +300,7 @@ def test_a_slow_server_that_still_sends_is_not_dead() -> None:
     assert script.session.on_deadline(15 * S) == [NoResponse(expected="PINGRESP", waited_ns=3 * S)]
 
 
-def test_a_round_trip_is_a_ping_behind_what_was_published() -> None:
+def test_round_trip_probe_is_a_ping_after_the_queued_publishes() -> None:
     """MQTT 5.0 §3.12.4: one PINGRESP for each PINGREQ."""
     script = Script(keep_alive_s=10, response_timeout_s=3)
     script.connect()
@@ -311,11 +314,11 @@ def test_a_round_trip_is_a_ping_behind_what_was_published() -> None:
     script.drain()
     assert script.say(Pingresp()) == [RoundTrip("behind a")]
     assert script.say(*[Pingresp()] * (ROUND_TRIPS_MAX - 1)) == [RoundTrip("more")] * (ROUND_TRIPS_MAX - 1)
-    assert script.say(Pingresp()) == []  # to nothing that was asked
+    assert script.say(Pingresp()) == []  # an unsolicited PINGRESP
     assert script.session.round_trip("another", 0)
 
 
-def test_a_round_trip_is_not_answered_by_the_ping_before_it() -> None:
+def test_round_trip_probe_is_not_completed_by_an_earlier_ping() -> None:
     script = Script(keep_alive_s=10, response_timeout_s=3)
     script.connect()
     script.session.on_deadline(10 * S)
@@ -323,12 +326,12 @@ def test_a_round_trip_is_not_answered_by_the_ping_before_it() -> None:
     assert script.session.round_trip("mine", 11 * S)
     assert script.out() == [Pingreq(), Pingreq()]
     assert script.say(Pingresp()) == []
-    assert script.session.deadline_ns() == 14 * S  # still owed
+    assert script.session.deadline_ns() == 14 * S  # the probe is still pending
     assert script.say(Pingresp()) == [RoundTrip("mine")]
     assert script.session.deadline_ns() == 21 * S
 
 
-def test_a_round_trip_that_never_ends_is_a_silent_server_also_without_keep_alive() -> None:
+def test_round_trip_probe_times_out_even_without_keep_alive() -> None:
     script = Script(keep_alive_s=0, response_timeout_s=3)
     script.connect()
     script.session.round_trip("mine", 1 * S)
@@ -336,7 +339,7 @@ def test_a_round_trip_that_never_ends_is_a_silent_server_also_without_keep_alive
     assert script.session.on_deadline(4 * S) == [NoResponse(expected="PINGRESP", waited_ns=4 * S)]
 
 
-def test_a_round_trip_dies_with_its_link() -> None:
+def test_round_trip_probe_is_discarded_on_connection_loss() -> None:
     script = Script()
     with pytest.raises(LocalProtocolError, match="round_trip"):
         script.session.round_trip("early", 0)
@@ -355,7 +358,7 @@ def test_keep_alive_0_never_pings() -> None:
     assert script.session.deadline_ns() is None
 
 
-def test_a_connack_or_suback_that_never_comes() -> None:
+def test_missing_connack_or_suback_times_out() -> None:
     script = Script(response_timeout_s=2, keep_alive_s=0)
     script.session.connect(5 * S)
     assert script.session.deadline_ns() == 7 * S

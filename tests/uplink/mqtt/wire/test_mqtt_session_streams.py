@@ -1,4 +1,4 @@
-"""A `ClientSession` takes any bytes, cut anywhere, in bounded memory."""
+"""A `ClientSession` handles arbitrary bytes, however they are fragmented, in bounded memory."""
 
 from __future__ import annotations
 
@@ -30,12 +30,14 @@ from tests.uplink.mqtt.wire.session_rig import BOTH, PUBCOMP, PUBREC, busy, rela
 
 
 def a_day_of_packets(version: Version) -> bytes:
-    """What a server may send to a session with ten QoS 1 and two QoS 2 publishes in flight."""
+    """Return a stream that a server may send to a session with ten QoS 1 and two QoS 2
+    publishes in flight.
+    """
     v5 = version is Version.V5
-    some = Properties(content_type="json", user_properties=(("a", "b" * 200),)) if v5 else Properties()
+    properties = Properties(content_type="json", user_properties=(("a", "b" * 200),)) if v5 else Properties()
     packets: list[Packet] = [
         *(ack(i) for i in range(1, 6)),
-        Publish(topic="cmd/a", payload=b"x" * 300, qos=1, packet_id=1, properties=some),
+        Publish(topic="cmd/a", payload=b"x" * 300, qos=1, packet_id=1, properties=properties),
         ack(6, reason=0x10 if v5 else 0),
         ack(11, PUBREC),
         Pingresp(),
@@ -53,22 +55,22 @@ def a_day_of_packets(version: Version) -> bytes:
 @BOTH
 @relaxed
 @given(sizes=st.lists(st.integers(1, 40), min_size=1, max_size=5))
-def test_the_same_events_however_the_stream_is_cut(version: Version, sizes: list[int]) -> None:
+def test_events_do_not_depend_on_how_the_stream_is_fragmented(version: Version, sizes: list[int]) -> None:
     stream = a_day_of_packets(version)
-    whole, _ = feed(busy(version), stream, [len(stream)])
+    unfragmented, _ = feed(busy(version), stream, [len(stream)])
 
     def key(event: object) -> str:
         return repr(event)
 
     for cut in ([1], sizes):
         session = busy(version)
-        pieces, error = feed(session, stream, cut)
+        fragmented, error = feed(session, stream, cut)
         assert error == ""
-        assert sorted(flat(pieces), key=key) == sorted(flat(whole), key=key)
-        order = [one for one in flat(pieces) if isinstance(one, tuple)]
-        assert order == [one for one in flat(whole) if isinstance(one, tuple)]
+        assert sorted(flat(fragmented), key=key) == sorted(flat(unfragmented), key=key)
+        order = [event for event in flat(fragmented) if isinstance(event, tuple)]
+        assert order == [event for event in flat(unfragmented) if isinstance(event, tuple)]
         assert session.in_flight == 0
-    assert len(flat(whole)) == 12 + 3 + 1
+    assert len(flat(unfragmented)) == 12 + 3 + 1
 
 
 @BOTH
@@ -87,7 +89,7 @@ def test_any_bytes_give_events_or_a_remote_error(version: Version, stream: bytes
 @BOTH
 @relaxed
 @given(data=st.data())
-def test_a_damaged_stream_loses_no_token_and_gives_none_twice(version: Version, data: st.DataObject) -> None:
+def test_corrupted_stream_neither_loses_nor_duplicates_a_token(version: Version, data: st.DataObject) -> None:
     stream = bytearray(a_day_of_packets(version))
     for _ in range(data.draw(st.integers(1, 4))):
         stream[data.draw(st.integers(0, len(stream) - 1))] = data.draw(st.integers(0, 255))
@@ -100,7 +102,7 @@ def test_a_damaged_stream_loses_no_token_and_gives_none_twice(version: Version, 
 
 
 @reaches("gateway.uplink.mqtt.wire.settings.Settings.maximum_packet_size")
-def test_the_inbound_buffer_is_bounded_by_our_maximum_packet_size() -> None:
+def test_inbound_buffer_is_bounded_by_the_clients_maximum_packet_size() -> None:
     script = Script(maximum_packet_size=1000)
     script.connect()
     assert script.session.receive(b"\x30\xe5\x07" + b"\0" * 500, 0) == []
@@ -114,20 +116,22 @@ def test_the_inbound_buffer_is_bounded_by_our_maximum_packet_size() -> None:
 
 @pytest.mark.parametrize("piece", [1, 7, 5000])
 @pytest.mark.parametrize("qos", [0, 1])
-def test_a_payload_of_any_size_is_skipped_where_a_limit_cannot_be_announced(piece: int, qos: int) -> None:
-    """MQTT 3.1.1 has no Maximum Packet Size: the broker did nothing wrong, and what comes next is heard."""
+def test_oversized_payload_is_skipped_in_3_1_1(piece: int, qos: int) -> None:
+    """MQTT 3.1.1 has no Maximum Packet Size, so this is not a violation, and later packets are processed."""
     script = Script(Version.V311, maximum_packet_size=1000)
     script.connect()
-    payload = b"\x30\x03\x00\x01x" * 800  # publishes, where the rest of it were read as packets
+    payload = b"\x30\x03\x00\x01x" * 800  # would parse as PUBLISH packets if not skipped
     long = [Publish(topic="a/b", payload=payload, qos=qos, packet_id=qos * number) for number in (1, 2)]
     short = Publish(topic="c", payload=b"yes")
     stream = b"".join(encode(packet, Version.V311) for packet in (long[0], short, long[1], short))
-    heard: list[Message] = []
+    received: list[Message] = []
     for at in range(0, len(stream), piece):
-        heard += [
-            one for one in script.session.receive(stream[at : at + piece], 0) if isinstance(one, Message)
+        received += [
+            event
+            for event in script.session.receive(stream[at : at + piece], 0)
+            if isinstance(event, Message)
         ]
-    assert [(one.topic, one.payload, one.skipped_bytes) for one in heard] == [
+    assert [(message.topic, message.payload, message.skipped_bytes) for message in received] == [
         ("a/b", b"", 4000), ("c", b"yes", 0), ("a/b", b"", 4000), ("c", b"yes", 0),
     ]  # fmt: skip
 
@@ -142,12 +146,12 @@ def test_a_connection_lost_inside_a_skipped_payload_does_not_affect_the_next_one
 
 
 @BOTH
-def test_our_own_limit_holds_where_the_server_announces_none(version: Version) -> None:
+def test_client_size_limit_applies_if_the_server_announces_none(version: Version) -> None:
     script = Script(version, outgoing_packet_size_max=100)
     script.connect()
     assert script.publish("large", payload=b"x" * 100)
     assert script.publish("good")
-    (refused,) = script.session.on_deadline(0)
-    assert isinstance(refused, TooLarge)
-    assert (refused.token, refused.limit_bytes) == ("large", 100)
+    (too_large,) = script.session.on_deadline(0)
+    assert isinstance(too_large, TooLarge)
+    assert (too_large.token, too_large.limit_bytes) == ("large", 100)
     assert len(script.out()) == 1

@@ -1,4 +1,4 @@
-"""An edge node with two devices in virtual time, and what hosts say to it."""
+"""An edge node with two devices in virtual time, and the messages that hosts send to it."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ SPEED, RUNNING, HOURS, NAME, RAW = (
 
 
 def layout(device: str, scan: str, *points: tuple[str, ValueType]) -> Layout:
-    made = [Point(device=device, tag=tag, type=kind) for tag, kind in points]
-    return Layout(device=device, scan=scan, points=made)
+    created = [Point(device=device, tag=tag, type=kind) for tag, kind in points]
+    return Layout(device=device, scan=scan, points=created)
 
 
 PUMP_FAST = layout("pump", "fast", ("speed", ValueType.FLOAT), ("running", ValueType.BOOL))
@@ -52,7 +52,7 @@ def known(of: Layout) -> Iterable[BirthRow]:
 
 
 class Life:
-    """One node with a clock, and everything it sent."""
+    """An edge node with a virtual clock, and a record of everything that it sent."""
 
     def __init__(self, *, primary_host: str | None = None) -> None:
         self.node = EdgeNode(Address("north", "gw1"), primary_host=primary_host, layouts=LAYOUTS)
@@ -64,7 +64,7 @@ class Life:
         return START_MS + (self.now_ns - START_NS) // 10**6
 
     def connect(self, bd_seq: int = 0) -> Payload:
-        """Up to the answer to SUBSCRIBE; the will."""
+        """Start a connection and complete the subscription. Return the will."""
         topic, will = self.node.begin(bd_seq, self.now_ms)
         assert topic == b"spBv1.0/north/NDEATH/gw1"
         self.node.subscribed()
@@ -74,9 +74,9 @@ class Life:
         return self.take(*self.node.births(known, now_ns=self.now_ns, now_ms=self.now_ms))
 
     def take(self, *outgoing: Outgoing | None) -> list[tuple[str, Payload]]:
-        taken = [(topic.decode(), decode_payload(data)) for topic, data in filter(None, outgoing)]
-        self.sent += taken
-        return taken
+        decoded = [(topic.decode(), decode_payload(data)) for topic, data in filter(None, outgoing)]
+        self.sent += decoded
+        return decoded
 
     def data(self, of: Layout = PUMP_FAST, *, historical: bool = False) -> list[tuple[str, Payload]]:
         batch = Batch(layout=of, values=VALUES[of], received_ns=START_MS * 10**6)
@@ -87,11 +87,11 @@ class Life:
         return list(self.node.receive(topic, payload, retained=retained, now_ns=self.now_ns))
 
     def state(self, online: object, timestamp: object = START_MS) -> list[object]:
-        said = msgspec.json.encode({"online": online, "timestamp": timestamp})
-        return self.hear(STATE, said, retained=True)
+        payload = msgspec.json.encode({"online": online, "timestamp": timestamp})
+        return self.hear(STATE, payload, retained=True)
 
     def wait(self, ns: int) -> bool:
-        """Whether births are due then."""
+        """Advance the clock by `ns`, and return whether births are due."""
         self.now_ns += ns
         self.node.on_deadline(self.now_ns)
         return self.node.births_due

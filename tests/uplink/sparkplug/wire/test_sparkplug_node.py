@@ -1,4 +1,6 @@
-"""The life of an edge node in virtual time, by the numbered statements of Sparkplug 3.0."""
+"""The life cycle of an edge node in virtual time, tested against the normative statements of
+Sparkplug 3.0.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +60,7 @@ def test_the_will_is_an_ndeath_with_the_bdseq_of_the_birth() -> None:
     assert life.node.death(life.now_ms)[1] == encode_payload(will)
 
 
-def test_births_are_the_node_then_every_device_with_every_metric() -> None:
+def test_nbirth_is_followed_by_a_dbirth_with_all_metrics_for_each_device() -> None:
     """tck-id-payloads-dbirth-order, -nbirth-rebirth-req, tck-id-payloads-alias-uniqueness"""
     life = Life()
     life.connect()
@@ -72,26 +74,26 @@ def test_births_are_the_node_then_every_device_with_every_metric() -> None:
         "spBv1.0/north/DBIRTH/gw1/pump",
         "spBv1.0/north/DBIRTH/gw1/valve",
     ]
-    found = [[(m.name, value_of(m)) for m in birth.metrics] for _, birth in devices]
-    assert found == [[("speed", 1.5), ("running", True), ("hours", 7)], [("name", "v1"), ("raw", b"\x01")]]
+    actual = [[(m.name, value_of(m)) for m in birth.metrics] for _, birth in devices]
+    assert actual == [[("speed", 1.5), ("running", True), ("hours", 7)], [("name", "v1"), ("raw", b"\x01")]]
     assert len({m.alias for _, birth in devices for m in birth.metrics}) == 5
     assert [payload.seq for _, payload in life.sent] == [0, 1, 2]
     assert {payload.timestamp for _, payload in life.sent} == {START_MS}
 
 
-def test_seq_goes_from_255_to_0_over_data_births_and_deaths(alive: Life) -> None:
+def test_seq_wraps_from_255_to_0_across_data_births_and_deaths(alive: Life) -> None:
     """tck-id-payloads-sequence-num-incrementing, -dbirth-seq-inc, -ddata-seq-inc, -ddeath-seq-inc"""
-    for turn in range(600):
-        if turn % 7 == 3:
+    for index in range(600):
+        if index % 7 == 3:
             alive.take(alive.node.device_death("valve", now_ms=alive.now_ms))
             alive.take(alive.node.device_birth("valve", known, now_ms=alive.now_ms))
-        alive.data(PUMP_SLOW if turn % 2 else PUMP_FAST)
+        alive.data(PUMP_SLOW if index % 2 else PUMP_FAST)
     numbers = [payload.seq for _, payload in alive.sent]
     assert len(numbers) > 700
     assert numbers == [number % 256 for number in range(len(numbers))]
 
 
-def test_data_goes_by_alias_to_the_topic_of_its_device(alive: Life) -> None:
+def test_data_uses_aliases_and_the_topic_of_its_device(alive: Life) -> None:
     """tck-id-payloads-alias-data-cmd-requirement"""
     ((topic, payload),) = alive.data(PUMP_SLOW, historical=True)
     (metric,) = payload.metrics
@@ -99,7 +101,7 @@ def test_data_goes_by_alias_to_the_topic_of_its_device(alive: Life) -> None:
     assert (metric.name, metric.alias, metric.long_value, metric.is_historical) == (None, HOURS, 7, True)
 
 
-def test_nothing_of_a_device_goes_out_between_its_death_and_its_birth(alive: Life) -> None:
+def test_dead_device_publishes_nothing_until_its_birth(alive: Life) -> None:
     """tck-id-operational-behavior-device-ddeath"""
     ((topic, payload),) = alive.take(alive.node.device_death("valve", now_ms=alive.now_ms))
     assert (topic, payload.metrics) == ("spBv1.0/north/DDEATH/gw1/valve", [])
@@ -113,27 +115,29 @@ def test_nothing_of_a_device_goes_out_between_its_death_and_its_birth(alive: Lif
     assert alive.data(VALVE)
 
 
-def test_nothing_goes_out_before_the_births_of_this_connection(alive: Life) -> None:
+def test_nothing_is_published_before_the_births_of_this_connection(alive: Life) -> None:
     """tck-id-payloads-ndata-order, tck-id-message-flow-device-birth-publish-nbirth-wait"""
     alive.node.begin(1, alive.now_ms)
     for verb in (alive.data, lambda: alive.node.device_birth("pump", known, now_ms=0)):
-        with pytest.raises(LocalProtocolError, match="not out yet"):
+        with pytest.raises(LocalProtocolError, match="found no current NBIRTH"):
             verb()
-    with pytest.raises(LocalProtocolError, match="the broker to take our subscriptions"):
+    with pytest.raises(LocalProtocolError, match="the broker to acknowledge the subscriptions"):
         alive.be_born()
     alive.node.subscribed()
     assert [payload.seq for _, payload in alive.be_born()] == [0, 1, 2]
 
 
-def test_names_that_would_share_an_alias_get_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    """tck-id-payloads-alias-uniqueness, where there are hardly more numbers than metrics."""
+def test_alias_collisions_are_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
+    """tck-id-payloads-alias-uniqueness, with barely enough aliases for the metrics."""
     monkeypatch.setattr(catalogue, "ALIASES", 5)
-    made = catalogue.Catalogue(LAYOUTS)
-    births = [decode_payload(made.births(device, known)).metrics for device in made.devices]
+    metric_catalogue = catalogue.Catalogue(LAYOUTS)
+    births = [
+        decode_payload(metric_catalogue.births(device, known)).metrics for device in metric_catalogue.devices
+    ]
     assert sorted(metric.alias or 0 for metrics in births for metric in metrics) == [0, 1, 2, 3, 4]
 
 
-def test_aliases_stay_over_connections(alive: Life) -> None:
+def test_aliases_are_stable_across_connections(alive: Life) -> None:
     first = [metric.alias for _, payload in alive.sent for metric in payload.metrics]
     alive.connect(bd_seq=1)
     assert [metric.alias for _, payload in alive.be_born() for metric in payload.metrics] == first
@@ -145,22 +149,22 @@ def test_bdseq_is_0_to_255(bd_seq: int) -> None:
         Life().connect(bd_seq)
 
 
-def test_of_a_layout_that_only_the_journal_knows_goes_what_is_still_a_metric(alive: Life) -> None:
+def test_old_layout_from_the_journal_publishes_only_current_metrics(alive: Life) -> None:
     points = (("hours", ValueType.INT), ("speed", ValueType.INT), ("gone", ValueType.INT))
     old = layout("pump", "old", *points)
     batch = Batch(layout=old, values=(1, 2, 3), received_ns=0)
-    said = alive.node.metrics(batch, historical=True)
-    ((_, payload),) = alive.take(alive.node.data("pump", said, now_ms=alive.now_ms))
+    encoded = alive.node.metrics(batch, historical=True)
+    ((_, payload),) = alive.take(alive.node.data("pump", encoded, now_ms=alive.now_ms))
     assert [(m.alias, m.long_value) for m in payload.metrics] == [(HOURS, 1)]
     seq = payload.seq
     for other in (layout("pump", "o", ("gone", ValueType.INT)), layout("gone", "o", ("a", ValueType.INT))):
-        gone = Batch(layout=other, values=(1,), received_ns=0)
-        assert alive.node.metrics(gone, historical=True) == b""
+        removed = Batch(layout=other, values=(1,), received_ns=0)
+        assert alive.node.metrics(removed, historical=True) == b""
     assert alive.data()[0][1].seq == (seq or 0) + 1
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "a+b", "a#", "a\n"])
-def test_a_name_no_topic_can_hold_is_refused(name: str) -> None:
+def test_name_that_is_invalid_in_a_topic_is_rejected(name: str) -> None:
     """tck-id-intro-group-id-chars"""
     assert "expected" in name_fault(name)
     with pytest.raises(LocalProtocolError, match="Sparkplug name"):
@@ -180,8 +184,8 @@ def test_births_wait_for_the_primary_host() -> None:
     """tck-id-message-flow-edge-node-birth-publish-phid-wait, -phid-wait-online"""
     life = Life(primary_host="h1")
     life.connect()
-    assert life.node.waits_for == "primary host h1, which has not said that it is online"
-    with pytest.raises(LocalProtocolError, match="waits for primary host h1"):
+    assert life.node.waits_for == "primary host h1, which has not reported that it is online"
+    with pytest.raises(LocalProtocolError, match="waiting for primary host h1"):
         life.be_born()
     assert life.state(False) == []
     assert life.node.waits_for == "primary host h1, which is offline"
@@ -190,10 +194,10 @@ def test_births_wait_for_the_primary_host() -> None:
     assert (life.node.waits_for, life.node.births_due) == ("", True)
     assert life.be_born()
     assert life.state(True, START_MS + 1) == []
-    assert not life.node.births_due  # said again
+    assert not life.node.births_due  # a repeated STATE
 
 
-def test_a_state_that_comes_before_the_answer_to_subscribe_is_kept() -> None:
+def test_state_received_before_suback_is_kept() -> None:
     life = Life(primary_host="h1")
     life.node.begin(0, life.now_ms)
     life.state(True)
@@ -247,15 +251,15 @@ def test_a_state_that_is_older_than_the_last_is_ignored() -> None:
     assert life.node.is_alive
 
 
-def test_a_host_whose_will_is_older_than_its_birth_may_be_dead() -> None:
-    """Nothing ends, and its next life gets births."""
+def test_host_whose_will_is_older_than_its_birth_is_marked_doubtful() -> None:
+    """The connection stays open, and the host's next session gets new births."""
     life = Life(primary_host="h1")
     life.connect()
     life.state(True)
     life.be_born()
     life.state(False, START_MS - 1)
     assert (life.node.is_alive, life.node.is_host_doubtful) == (True, True)
-    life.state(True)  # the same host says that it is there
+    life.state(True)  # the same host confirms that it is online
     assert (life.node.is_alive, life.node.is_host_doubtful) == (True, False)
     life.state(False, START_MS - 1)
     life.state(True, START_MS + 9)
@@ -289,7 +293,7 @@ def test_the_timestamp_of_a_state_is_any_number(timestamp: str) -> None:
         b'{"x":' + b"[" * 30_000, b" " * (PAYLOAD_BYTES_MAX + 1),
     ],
 )  # fmt: skip
-def test_what_is_no_state_changes_nothing(payload: bytes) -> None:
+def test_invalid_state_payload_is_ignored(payload: bytes) -> None:
     """tck-id-payloads-state-birth-payload"""
     life = Life(primary_host="h1")
     life.connect()
@@ -299,11 +303,11 @@ def test_what_is_no_state_changes_nothing(payload: bytes) -> None:
     assert life.node.waits_for
 
 
-# Other tags, and the node itself
+# Changed tags, and the node's own metrics
 
 
-def test_an_alias_is_of_one_name_whatever_else_there_is(alive: Life) -> None:
-    """A command on its way meets the same point or none."""
+def test_alias_of_a_name_does_not_depend_on_other_metrics(alive: Life) -> None:
+    """A command in flight then reaches the same point or none."""
     alive.node.define({PUMP_SLOW: (0,), VALVE: (0, 1)})
     alive.be_born()
     (event,) = alive.hear(f"{DCMD}pump", command(Metric(alias=HOURS, long_value=1)))
@@ -312,27 +316,27 @@ def test_an_alias_is_of_one_name_whatever_else_there_is(alive: Life) -> None:
     assert isinstance(event, MetricRefused)
 
 
-def test_other_metrics_are_a_reason_for_births_and_the_same_are_not(alive: Life) -> None:
-    """tck-id-payloads-dbirth-order; devices that are gone die first"""
+def test_births_are_due_only_if_the_metrics_change(alive: Life) -> None:
+    """tck-id-payloads-dbirth-order. Removed devices get a DDEATH first."""
     alive.node.define(dict(LAYOUTS))
     assert not alive.node.births_due
     alive.node.define({PUMP_FAST: (0,)})
     assert alive.node.births_due
     seq = alive.sent[-1][1].seq
-    found = [(topic.split("/")[2], payload.seq) for topic, payload in alive.be_born()]
-    assert found == [("DDEATH", (seq or 0) + 1), ("NBIRTH", 0), ("DBIRTH", 1)]
+    actual = [(topic.split("/")[2], payload.seq) for topic, payload in alive.be_born()]
+    assert actual == [("DDEATH", (seq or 0) + 1), ("NBIRTH", 0), ("DBIRTH", 1)]
     assert alive.sent[-3][0] == "spBv1.0/north/DDEATH/gw1/valve"
 
 
-def test_another_unit_is_a_reason_for_births(alive: Life) -> None:
-    others = {one: columns for one, columns in LAYOUTS.items() if one is not PUMP_FAST}
+def test_changed_unit_makes_births_due(alive: Life) -> None:
+    others = {other: columns for other, columns in LAYOUTS.items() if other is not PUMP_FAST}
     for unit in ("", "rpm"):
         points = [msgspec.structs.replace(point, unit=unit) for point in PUMP_FAST.points]
         alive.node.define({Layout(device="pump", scan="fast", points=points): (0, 1), **others})
         assert alive.node.births_due is bool(unit)
 
 
-def test_what_is_new_about_the_node_is_ndata() -> None:
+def test_changed_node_metrics_are_published_as_ndata() -> None:
     """tck-id-payloads-ndata-seq-inc, -ndata-order"""
     life = Life()
     life.connect()
@@ -348,7 +352,7 @@ def test_what_is_new_about_the_node_is_ndata() -> None:
     ]
 
 
-def test_births_are_made_when_their_turn_comes() -> None:
+def test_births_are_generated_lazily() -> None:
     life = Life()
     life.connect()
     births = life.node.births(known, now_ns=life.now_ns, now_ms=life.now_ms)

@@ -1,4 +1,4 @@
-"""Commands to an edge node and its devices, by the numbered statements of Sparkplug 3.0."""
+"""Commands to an edge node and its devices, tested against the normative statements of Sparkplug 3.0."""
 
 from __future__ import annotations
 
@@ -43,20 +43,20 @@ from tests.uplink.sparkplug.wire.node_life import (
 )
 
 
-def test_a_rebirth_starts_anew_with_the_same_bdseq(alive: Life) -> None:
+def test_rebirth_restarts_seq_and_keeps_bdseq(alive: Life) -> None:
     """tck-id-operational-behavior-data-commands-rebirth-action-1, -2, -3"""
     alive.data()
     alive.now_ns += REBIRTH_EVERY_NS
     assert alive.hear(NCMD, REBIRTH) == []
     assert alive.node.births_due
-    with pytest.raises(LocalProtocolError, match="births that are due"):
+    with pytest.raises(LocalProtocolError, match="found no current NBIRTH"):
         alive.data()
     (_, nbirth), *devices = alive.be_born()
     assert (nbirth.seq, value_of(nbirth.metrics[0]), len(devices)) == (0, 0, 2)
     assert alive.data()[0][1].seq == 3
 
 
-def test_rebirths_are_answered_once_a_second(alive: Life) -> None:
+def test_rebirths_are_limited_to_one_per_second(alive: Life) -> None:
     for _ in range(50):
         assert alive.hear(NCMD, REBIRTH) == []
     assert alive.node.deadline_ns() == START_NS + REBIRTH_EVERY_NS
@@ -79,7 +79,7 @@ def test_a_host_that_goes_offline_while_a_rebirth_is_due_ends_the_connection() -
     assert not life.node.births_due
 
 
-def test_a_rebirth_before_the_birth_asks_for_nothing_new() -> None:
+def test_rebirth_request_before_the_first_birth_is_ignored() -> None:
     life = Life(primary_host="h1")
     life.connect()
     (event,) = life.hear(NCMD, REBIRTH)
@@ -96,14 +96,14 @@ def test_a_rebirth_before_the_birth_asks_for_nothing_new() -> None:
         Metric(alias=SPEED, datatype=11, boolean_value=True),
     ],
 )
-def test_other_commands_to_the_node_are_refused(alive: Life, metric: Metric) -> None:
+def test_other_commands_to_the_node_are_rejected(alive: Life, metric: Metric) -> None:
     alive.now_ns += REBIRTH_EVERY_NS
     (event,) = alive.hear(NCMD, command(metric))
     assert isinstance(event, Ignored | MetricRefused)
     assert "expected" in event.reason
 
 
-def test_a_retained_command_is_refused(alive: Life) -> None:
+def test_retained_command_is_rejected(alive: Life) -> None:
     """tck-id-payloads-ncmd-retain, -dcmd-retain"""
     alive.now_ns += REBIRTH_EVERY_NS
     for topic in (NCMD, f"{DCMD}pump"):
@@ -127,18 +127,21 @@ def test_a_retained_command_is_refused(alive: Life) -> None:
 )
 def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: str, value: object) -> None:
     (event,) = alive.hear(DCMD + device, command(metric))
-    assert event == MetricCommand(device, tag, value, START_MS)  # type: ignore[arg-type]  # a value, by the case
-    assert type(event.value) is type(value)  # type: ignore[attr-defined]  # compared right above
+    assert event == MetricCommand(device, tag, value, START_MS)  # type: ignore[arg-type]  # parametrised
+    assert type(event.value) is type(value)  # type: ignore[attr-defined]  # checked above
 
 
 @pytest.mark.parametrize(
     ("metric", "reason"),
     [
         (Metric(name="sped", datatype=10, double_value=1.0), "found 'sped', expected a metric of pump"),
-        (Metric(alias=NAME, string_value="x"), f"found alias {NAME}, expected one of the birth of pump"),
+        (
+            Metric(alias=NAME, string_value="x"),
+            f"found alias {NAME}, expected an alias from the DBIRTH of pump",
+        ),
         (Metric(alias=99, double_value=1.0), "found alias 99"),
-        (Metric(name="hours", alias=SPEED, double_value=1.0), f"found alias {SPEED} of speed for hours"),
-        (Metric(datatype=10, double_value=1.0), "found a metric without name, expected a metric of pump"),
+        (Metric(name="hours", alias=SPEED, double_value=1.0), f"found alias {SPEED} of speed with the name hours"),
+        (Metric(datatype=10, double_value=1.0), "found a metric without a name, expected a metric of pump"),
         (Metric(name="hours", datatype=10, double_value=1.0), "found float (DOUBLE), expected int"),
         (Metric(name="hours", datatype=11, boolean_value=True), "found bool (BOOLEAN), expected int"),
         (Metric(name="running", datatype=3, int_value=1), "found int (INT32), expected bool"),
@@ -151,13 +154,13 @@ def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: s
         (Metric(name="speed", datatype=77, int_value=1), "datatype 77"),
     ],
 )
-def test_a_metric_that_sets_nothing_says_why(alive: Life, metric: Metric, reason: str) -> None:
+def test_invalid_command_metric_is_rejected_with_a_reason(alive: Life, metric: Metric, reason: str) -> None:
     (event,) = alive.hear(f"{DCMD}pump", command(metric))
     assert isinstance(event, MetricRefused)
     assert reason in event.reason
 
 
-def test_metrics_of_one_command_are_judged_one_by_one(alive: Life) -> None:
+def test_metrics_of_one_command_are_validated_individually(alive: Life) -> None:
     later = Metric(name="hours", datatype=4, long_value=1, timestamp=START_MS + 9)
     events = alive.hear(f"{DCMD}pump", command(Metric(name="x"), later))
     assert isinstance(events[0], MetricRefused)
@@ -168,15 +171,15 @@ def test_metrics_of_one_command_are_judged_one_by_one(alive: Life) -> None:
 
 @reaches("gateway.uplink.sparkplug.wire.commands.PAYLOAD_BYTES_MAX")
 @reaches("gateway.uplink.sparkplug.wire.commands.METRICS_MAX")
-def test_a_command_has_bounds(alive: Life) -> None:
-    one = Metric(alias=HOURS, long_value=1)
-    assert len(alive.hear(f"{DCMD}pump", command(*[one] * METRICS_MAX))) == METRICS_MAX
+def test_command_size_and_metric_count_are_limited(alive: Life) -> None:
+    metric = Metric(alias=HOURS, long_value=1)
+    assert len(alive.hear(f"{DCMD}pump", command(*[metric] * METRICS_MAX))) == METRICS_MAX
     for payload in (
-        command(*[one] * (METRICS_MAX + 1)),
+        command(*[metric] * (METRICS_MAX + 1)),
         command(),
         b"\0" * (PAYLOAD_BYTES_MAX + 1),
         b"\xff",
-        command(one) + b"\x38\x01" * FIELDS_MAX,
+        command(metric) + b"\x38\x01" * FIELDS_MAX,
     ):
         (event,) = alive.hear(f"{DCMD}pump", payload)
         assert isinstance(event, MetricRefused)
@@ -187,7 +190,7 @@ TOPICS = [NCMD, STATE, f"{DCMD}pump", f"{DCMD}no", DCMD, "spBv1.0/north/DCMD/gw1
 
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(TOPICS), st.binary(max_size=80), st.booleans())
-def test_any_message_is_an_event_or_nothing(topic: str, payload: bytes, retained: bool) -> None:
+def test_arbitrary_message_yields_only_known_events(topic: str, payload: bytes, retained: bool) -> None:
     life = Life(primary_host="h1")
     life.connect()
     life.state(True)
@@ -196,8 +199,8 @@ def test_any_message_is_an_event_or_nothing(topic: str, payload: bytes, retained
         assert isinstance(event, Ignored | MetricRefused | MetricCommand)
 
 
-def test_commands_before_the_birth_they_refer_to_are_refused() -> None:
+def test_command_before_the_birth_of_its_device_is_rejected() -> None:
     life = Life()
     life.connect()
     (event,) = life.hear(f"{DCMD}pump", command(Metric(alias=SPEED, double_value=1.0)))
-    assert event == MetricRefused("", "found it before the birth of pump, expected it after")
+    assert event == MetricRefused("", "found a command before the DBIRTH of pump, expected it afterwards")

@@ -1,4 +1,4 @@
-"""Payloads read and written, against the official schema and by the numbered statements of Sparkplug 3.0."""
+"""Payload encoding and decoding, tested against the official schema and the statements of Sparkplug 3.0."""
 
 from __future__ import annotations
 
@@ -51,14 +51,14 @@ SCALARS: dict[str, st.SearchStrategy[Any]] = {
 
 
 def one_of(values: dict[str, st.SearchStrategy[Any]]) -> st.SearchStrategy[dict[str, Any]]:
-    """At most one of these, as a `oneof`."""
+    """Return a strategy that sets at most one of these fields, like a `oneof`."""
     return st.one_of(
         st.just({}), *(value.map(lambda v, name=name: {name: v}) for name, value in values.items())
     )
 
 
 def message(kind: type[Any], *, value: Any = None, **fields: st.SearchStrategy[Any]) -> Any:
-    """Messages of a kind; `value` gives the fields of its oneof."""
+    """Return a strategy for messages of a type. `value` generates the fields of its oneof."""
     return st.builds(
         lambda fields, value: kind(**fields, **value),
         st.fixed_dictionaries(fields),
@@ -147,18 +147,18 @@ payloads = message(
 
 @settings(max_examples=100, deadline=None)
 @given(payloads)
-def test_what_is_written_is_read(payload: Payload) -> None:
+def test_encode_and_decode_round_trip(payload: Payload) -> None:
     try:
         read = decode_payload(encode_payload(payload))
     except Malformed as error:
-        assert "deep" in str(error)  # noqa: PT017 - hypothesis nests at will
+        assert "deep" in str(error)  # noqa: PT017 - hypothesis may nest too deeply
         return
     assert read == payload
 
 
 @settings(max_examples=400, deadline=None)
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_payload_or_a_fault_of_the_peer(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_a_remote_error(data: bytes) -> None:
     try:
         decode_payload(data)
     except RemoteProtocolError:
@@ -167,12 +167,12 @@ def test_any_bytes_are_a_payload_or_a_fault_of_the_peer(data: bytes) -> None:
 
 @settings(max_examples=100, deadline=None)
 @given(payloads, st.data())
-def test_a_damaged_payload_is_a_payload_or_a_fault_of_the_peer(payload: Payload, data: st.DataObject) -> None:
-    whole = bytearray(encode_payload(payload))
+def test_corrupted_payload_decodes_or_raises_a_remote_error(payload: Payload, data: st.DataObject) -> None:
+    encoded = bytearray(encode_payload(payload))
     for _ in range(data.draw(st.integers(0, 3))):
-        if whole:
-            whole[data.draw(st.integers(0, len(whole) - 1))] = data.draw(st.integers(0, 255))
-    cut = bytes(whole[: data.draw(st.integers(0, len(whole)))])
+        if encoded:
+            encoded[data.draw(st.integers(0, len(encoded) - 1))] = data.draw(st.integers(0, 255))
+    cut = bytes(encoded[: data.draw(st.integers(0, len(encoded)))])
     try:
         for metric in decode_payload(cut).metrics:
             value_of(metric)
@@ -181,7 +181,7 @@ def test_a_damaged_payload_is_a_payload_or_a_fault_of_the_peer(payload: Payload,
 
 
 def nested(templates: int) -> bytes:
-    """A metric that is a template with a metric that is a template …"""
+    """Return a payload whose metric has `templates` levels of nested templates."""
     metric = Metric(name="m")
     for _ in range(templates):
         metric = Metric(template_value=Template(metrics=[metric]))
@@ -197,7 +197,7 @@ def nested(templates: int) -> bytes:
         Payload(metrics=[Metric(datatype=-1)]),
     ],
 )
-def test_a_number_the_schema_cannot_hold_is_our_own_fault(payload: Payload) -> None:
+def test_number_out_of_range_for_the_schema_is_a_local_error(payload: Payload) -> None:
     with pytest.raises(LocalProtocolError, match="expected 0 to"):
         encode_payload(payload)
 
@@ -205,8 +205,8 @@ def test_a_number_the_schema_cannot_hold_is_our_own_fault(payload: Payload) -> N
 @pytest.mark.parametrize(
     ("data", "fault"),
     [
-        ("08", "half a number"),
-        ("08 ffffffffffffffffffff 01", "more than 10 bytes"),
+        ("08", "a truncated varint"),
+        ("08 ffffffffffffffffffff 01", "longer than 10 bytes"),
         ("12 05 08", "1 bytes of field 2, expected 5"),
         ("0d 01020304", "wire type I32, expected VARINT"),
         ("0b 0c", "wire type 3"),
@@ -214,18 +214,18 @@ def test_a_number_the_schema_cannot_hold_is_our_own_fault(payload: Payload) -> N
         ("22 02 c3 28", "ill-formed UTF-8"),
     ],
 )
-def test_a_malformed_payload_says_where_and_what(data: str, fault: str) -> None:
+def test_malformed_payload_error_describes_the_problem(data: str, fault: str) -> None:
     with pytest.raises(Malformed, match=fault):
         decode_payload(bytes.fromhex(data))
 
 
 @reaches("gateway.uplink.sparkplug.wire.protobuf.DEPTH_MAX")
 def test_depth_and_number_of_fields_are_bounded() -> None:
-    assert decode_payload(nested((DEPTH_MAX - 2) // 2)).metrics  # the payload, a metric, then two for each
-    with pytest.raises(Malformed, match=f"{DEPTH_MAX + 1} deep, expected at most {DEPTH_MAX}"):
+    assert decode_payload(nested((DEPTH_MAX - 2) // 2)).metrics  # payload, metric, then two per template
+    with pytest.raises(Malformed, match=f"{DEPTH_MAX + 1} levels deep, expected at most {DEPTH_MAX}"):
         decode_payload(nested(DEPTH_MAX // 2))
     assert len(decode_payload(b"\x12\x00" * 99, fields_max=99).metrics) == 99
-    packed = bytes.fromhex("12 07 8a01 04 1a 02 09 0a")  # a metric, its data set, its types, which are two
+    packed = bytes.fromhex("12 07 8a01 04 1a 02 09 0a")  # metric, data set, types field, and two types
     assert decode_payload(packed, fields_max=5).metrics
     for data, limit in ((b"\x12\x00" * 100, 99), (b"\x38\x01" * 100, 99), (packed, 4)):
         with pytest.raises(Malformed, match=f"more than {limit} fields"):
@@ -234,7 +234,7 @@ def test_depth_and_number_of_fields_are_bounded() -> None:
         decode_payload(b"\x38\x01" * (FIELDS_MAX + 1))
 
 
-def test_unknown_fields_are_skipped_and_packed_numbers_taken() -> None:
+def test_unknown_fields_are_skipped_and_packed_numbers_are_decoded() -> None:
     assert decode_payload(bytes.fromhex("3a 02 0102 18 07")).seq == 7  # field 7: an extension
     # Metric.dataset_value, its types 9 and 10 in one packed field
     data_set = decode_payload(bytes.fromhex("12 07 8a01 04 1a 02 09 0a")).metrics[0].dataset_value
@@ -242,7 +242,7 @@ def test_unknown_fields_are_skipped_and_packed_numbers_taken() -> None:
     assert data_set.types == [9, 10]
 
 
-def test_the_last_of_a_oneof_counts() -> None:
+def test_last_field_of_a_oneof_wins() -> None:
     metric = decode_payload(bytes.fromhex("12 07 50 01 7a 03 616263")).metrics[0]
     assert (metric.int_value, metric.string_value) == (None, "abc")
 
@@ -279,8 +279,8 @@ def test_the_last_of_a_oneof_counts() -> None:
     ],
 )
 def test_a_value_is_read_by_its_datatype(datatype: DataType, fields: dict[str, Any], value: object) -> None:
-    found = value_of(Metric(name="m", datatype=datatype, **fields))
-    assert (found, type(found)) == (value, type(value))
+    decoded = value_of(Metric(name="m", datatype=datatype, **fields))
+    assert (decoded, type(decoded)) == (value, type(value))
     assert value_of(Metric(alias=1, **fields), datatype) == value
 
 
@@ -292,12 +292,12 @@ def test_a_value_is_read_by_its_datatype(datatype: DataType, fields: dict[str, A
         (Metric(name="m", datatype=35, int_value=1), "datatype 35"),
         (Metric(name="m", datatype=3, string_value="1"), "found string_value, expected int_value"),
         (Metric(name="m", datatype=12), "found no value, expected string_value for STRING"),
-        (Metric(alias=7, datatype=1, int_value=300), "metric 7: found 300, expected a number of 8 bits"),
+        (Metric(alias=7, datatype=1, int_value=300), "metric 7: found 300, expected a 8-bit number"),
         (Metric(name="m", datatype=5, int_value=256), "found 256"),
         (Metric(name="m", datatype=3, long_value=2**31), "found 2147483648"),
     ],
 )
-def test_a_value_of_another_type_is_refused(metric: Metric, fault: str) -> None:
+def test_value_of_another_type_is_rejected(metric: Metric, fault: str) -> None:
     with pytest.raises(Malformed, match=fault):
         value_of(metric)
 
@@ -367,8 +367,11 @@ EVERYTHING = Payload(
 
 
 def as_read_by_the_peer(message: msgspec.Struct) -> dict[str, Any]:
-    """Our message as the peer's plain object: camelCase, 64 bits as text, bytes as lists, nothing unset."""
-    said: dict[str, Any] = {}
+    """Convert a message to the peer's object form.
+
+    Names are camelCase, 64-bit integers are strings, bytes are lists, and unset fields are omitted.
+    """
+    result: dict[str, Any] = {}
     for field in msgspec.structs.fields(message):
         value = getattr(message, field.name)
         if value is None or value == []:
@@ -376,10 +379,10 @@ def as_read_by_the_peer(message: msgspec.Struct) -> dict[str, Any]:
         first, *rest = field.name.split("_")
         name = first + "".join(part.capitalize() for part in rest)
         long = field.name in {"timestamp", "alias", "seq", "size", "long_value", "num_of_columns"}
-        said[name] = (
+        result[name] = (
             as_read_by_the_peer(value)
             if isinstance(value, msgspec.Struct)
-            else [as_read_by_the_peer(one) if isinstance(one, msgspec.Struct) else one for one in value]
+            else [as_read_by_the_peer(item) if isinstance(item, msgspec.Struct) else item for item in value]
             if isinstance(value, list)
             else list(value)
             if isinstance(value, bytes)
@@ -387,17 +390,17 @@ def as_read_by_the_peer(message: msgspec.Struct) -> dict[str, Any]:
             if long
             else value
         )
-    return said
+    return result
 
 
 @pytest.mark.interop
-def test_the_official_schema_reads_every_field_we_write(peer: NodePeer) -> None:
-    found = peer.request(op="raw", hex=encode_payload(EVERYTHING).hex())
-    assert found == as_read_by_the_peer(EVERYTHING)
+def test_official_schema_decodes_every_encoded_field(peer: NodePeer) -> None:
+    decoded = peer.request(op="raw", hex=encode_payload(EVERYTHING).hex())
+    assert decoded == as_read_by_the_peer(EVERYTHING)
 
 
 @pytest.mark.interop
-def test_we_read_every_field_the_official_schema_writes(peer: NodePeer) -> None:
+def test_every_field_encoded_by_the_official_schema_is_decoded(peer: NodePeer) -> None:
     data = peer.request(op="write", message=as_read_by_the_peer(EVERYTHING))
     assert decode_payload(bytes.fromhex(data)) == EVERYTHING
 
@@ -411,16 +414,16 @@ def test_we_read_every_field_the_official_schema_writes(peer: NodePeer) -> None:
         ("Float", 0.5), ("Double", 0.1), ("Boolean", False), ("String", "µ"), ("Text", "t"), ("UUID", "u"),
     ],
 )  # fmt: skip
-def test_a_command_of_sparkplug_payload_is_understood(peer: NodePeer, type_name: str, value: object) -> None:
+def test_command_from_sparkplug_payload_is_decoded(peer: NodePeer, type_name: str, value: object) -> None:
     metric = {"name": "set", "type": type_name, "value": value, "timestamp": 5}
     data = bytes.fromhex(peer.request(op="encode", payload={"timestamp": 5, "metrics": [metric]}))
-    (found,) = decode_payload(data).metrics
-    assert (value_of(found), found.name, found.timestamp) == (value, "set", 5)
+    (decoded,) = decode_payload(data).metrics
+    assert (value_of(decoded), decoded.name, decoded.timestamp) == (value, "set", 5)
 
 
 @pytest.mark.interop
-def test_infinities_and_nan_pass_the_wire(peer: NodePeer) -> None:
+def test_infinities_and_nan_survive_encoding(peer: NodePeer) -> None:
     values = [math.inf, -math.inf, math.nan]
     data = encode_payload(Payload(metrics=[Metric(name="m", datatype=10, double_value=v) for v in values]))
-    found = [metric["value"] for metric in peer.request(op="decode", hex=data.hex())["metrics"]]
-    assert found == ["Infinity", "-Infinity", "NaN"]
+    decoded = [metric["value"] for metric in peer.request(op="decode", hex=data.hex())["metrics"]]
+    assert decoded == ["Infinity", "-Infinity", "NaN"]
