@@ -96,8 +96,10 @@ def _many_tags(figures: Figures, programs: Programs, folder: Path, plan: Plan) -
     )
     figures.lines += [
         f"each additional tag, up to {MANY_TAGS:,}: {tag_bytes:.0f} bytes more than without the server",
-        f"a read of {READ_AT_ONCE:,} values: {with_server.read_ms:.1f} ms of CPU; "
-        f"asyncua {baseline.read_ms:.0f} ms",
+        (
+            f"a read of {READ_AT_ONCE:,} values: {with_server.read_ms:.1f} ms of CPU; "
+            f"asyncua {baseline.read_ms:.0f} ms"
+        ),
     ]
 
 

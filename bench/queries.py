@@ -41,8 +41,10 @@ def queries(folder: Path) -> Figures:
         wrong=int(not match_count),
         extra={"query ms": ms},
         lines=[
-            f"{match_count} of {COUNT:,} entries in {ms:.0f} ms; checking the index at "
-            f"start-up: {again_s:.1f} s"
+            (
+                f"{match_count} of {COUNT:,} entries in {ms:.0f} ms; checking the index at "
+                f"start-up: {again_s:.1f} s"
+            )
         ],
     )
 

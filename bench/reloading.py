@@ -105,8 +105,10 @@ def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) ->
         extra={"reload x": changed_s / start_s, "reload slowest ms": 1000 * slowest},
         lines=[
             f"{tags:,} tags: {cost} with one tag changed",
-            f"slowest responses during the reloads: {answers_ms}; {before_mb:.0f} MB, "
-            f"then {usage.rss_mb:.0f} MB",
+            (
+                f"slowest responses during the reloads: {answers_ms}; {before_mb:.0f} MB, "
+                f"then {usage.rss_mb:.0f} MB"
+            ),
         ],
     )
 

@@ -70,8 +70,10 @@ def client(folder: Path, plan: Plan) -> Figures:
     figures.extra |= {"memory x": ours_kb / theirs_kb, "octets x": changed / all_points}
     figures.lines += [
         f"memory added: {ours_kb:,} kB, smpclient {theirs_kb:,} kB ({ours_kb / theirs_kb:.2f} x)",
-        f"{POINTS} points, {CHANGED} changed: {changed} bytes, all {all_points} "
-        f"({changed / all_points:.2f} x)",
+        (
+            f"{POINTS} points, {CHANGED} changed: {changed} bytes, all {all_points} "
+            f"({changed / all_points:.2f} x)"
+        ),
     ]
     return figures
 

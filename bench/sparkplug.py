@@ -98,8 +98,7 @@ def message_class() -> Callable[[], Any]:
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     name = f"{PACKAGE}.{Payload.__name__}"
-    # untyped
-    return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))  # type: ignore[no-any-return]
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))  # type: ignore[no-any-return]  # untyped
 
 
 def _describe(message: Any, fields: Mapping[int, Any]) -> None:

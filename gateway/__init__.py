@@ -208,8 +208,7 @@ class _MovedModules:
         if spec is None:
             return None
         is_package = spec.submodule_search_locations is not None
-        # importlib.abc is slow to import
-        return ModuleSpec(name, _Alias(new_name), origin=spec.origin, is_package=is_package)  # type: ignore[arg-type]
+        return ModuleSpec(name, _Alias(new_name), origin=spec.origin, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc is slow to import
 
 
 sys.meta_path.insert(0, _MovedModules)

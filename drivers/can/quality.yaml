@@ -21,7 +21,7 @@ bus:
 
 signals:
   DBC files as people have them, faulty ones without their faulty parts: {status: done, how: "each fault with file and line; what cantools reads is read the same way", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}
-  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "read by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_a_faulty_message_of_a_kcd_file_is_left_out"]}
+  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "read by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_invalid_kcd_message_is_skipped"]}
   containers of AUTOSAR: {status: todo, why: "several messages in one frame; they are left out"}
   values and frames equal to those of cantools: {status: done, how: "each message of 36 public databases, random payloads, both ways", proof: [tests/drivers/can/signals/test_signals_cantools.py]}
   multiplexers, nested, several, with ranges; reserved values; short frames: {status: done, proof: [tests/drivers/can/signals/test_signals_decoding.py]}
@@ -40,7 +40,7 @@ signals:
 canopen:
   objects by SDO, expedited and segmented, read and written: {status: done, proof: [tests/drivers/can/canopen/test_canopen_sdo.py, tests/drivers/can/test_canopen_peers.py]}
   objects by PDO, with the mapping of the node or of its data sheet: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/canopen/test_canopen_eds.py]}
-  writing by PDO, the other objects as they are: {status: done, proof: ["tests/drivers/can/canopen/test_canopen_nodes.py::test_a_pdo_takes_the_other_objects_as_they_are"]}
+  writing by PDO, the other objects as they are: {status: done, proof: ["tests/drivers/can/canopen/test_canopen_nodes.py::test_pdo_write_keeps_current_values_of_other_objects"]}
   heartbeat with its consumer time, states, commands of NMT: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
   emergency messages as events and as alarms: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_can_faults.py]}
   data sheets (EDS, DCF) as vendors save them, and device maps made of them: {status: done, proof: [tests/drivers/can/canopen/test_canopen_eds.py, tests/drivers/can/canopen/test_canopen_import.py]}
@@ -61,7 +61,7 @@ j1939:
   any frames at all: {status: done, how: "a hundred thousand random frames each time, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
   the gateway's address, with arbitration and commanded address, also on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
   faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_trouble_codes.py, tests/drivers/can/test_j1939_peers.py]}
-  SPNs of the versions 1 to 3: {status: done, how: "byte orders as two manuals of generator controllers have them; no recording of such a device", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_spns_of_old_devices"]}
+  SPNs of the versions 1 to 3: {status: done, how: "byte orders as two manuals of generator controllers have them; no recording of such a device", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_legacy_spn_conversion_methods"]}
   clearing faults (DM3, DM11), identification, other messages on request: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py]}
   commands as messages, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
   frames judged by Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}

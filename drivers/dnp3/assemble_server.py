@@ -233,7 +233,8 @@ def _session(
     keys = {user_key.user: user_key.credential for user_key in users}
     return SecureOutstationSession(
         data, keys, CIPHER,
-        security_settings=security_settings, settings=settings, buffer=buffer, utc_ms=utc_ms, authority=authority,
+        security_settings=security_settings, settings=settings, buffer=buffer,
+        utc_ms=utc_ms, authority=authority,
     )  # fmt: skip
 
 

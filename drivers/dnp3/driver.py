@@ -230,8 +230,7 @@ class Dnp3Driver:
                 remote.heard(now_ns)
             self._lost.heard(remote.intake)
         for station_event in others:
-            # as above
-            self._answer(self._remotes[station_event.session], station_event, now_ns)  # type: ignore[index]
+            self._answer(self._remotes[station_event.session], station_event, now_ns)  # type: ignore[index]  # as above
         self._set_alarm()
 
     def link_is_valid(self) -> bool:

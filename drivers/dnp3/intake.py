@@ -151,8 +151,7 @@ class Intake:
             for row, column in enumerate(columns):
                 if column in self._own_types and values[row] is not None:
                     is_integer = self._own_types[column] is ValueType.INT
-                    # as above
-                    converted[row] = round(values[row]) if is_integer else values[row]  # type: ignore[arg-type]
+                    converted[row] = round(values[row]) if is_integer else values[row]  # type: ignore[arg-type]  # as above
         return converted
 
 

@@ -41,8 +41,7 @@ def read_values(family: Family, objects: Objects) -> Read:
     fields = objects.fields
     flags = objects.columns[fields.index("flags")] if "flags" in fields else ()
     values = _values(family, objects, flags)
-    # they are floats
-    has_gaps = bool(values) and type(values[0]) is float and not math.isfinite(sum(values))  # type: ignore[arg-type]
+    has_gaps = bool(values) and type(values[0]) is float and not math.isfinite(sum(values))  # type: ignore[arg-type]  # they are floats
     kind = family.flags
     if flags and not (
         flags.count(_ONLINE) == len(flags) or (kind in _WITH_STATE and _GOOD.issuperset(flags))
@@ -55,8 +54,7 @@ def read_values(family: Family, objects: Objects) -> Read:
         native, quality = _ONLINE, [q.GOOD] * len(values)
     if has_gaps:
         quality = [
-            # they are floats
-            point_quality if math.isfinite(value) else q.worst(point_quality, _NO_NUMBER)  # type: ignore[arg-type]
+            point_quality if math.isfinite(value) else q.worst(point_quality, _NO_NUMBER)  # type: ignore[arg-type]  # they are floats
             for value, point_quality in zip(values, quality, strict=True)
         ]
     usable = [
@@ -72,8 +70,7 @@ def _read_commands(family: Family, objects: Objects) -> Read:
     quality = [OUTCOMES[status] for status in statuses]
     if family.value_type is ValueType.BOOL:
         return Read([bool(octet & STATE) for octet in octets], quality, statuses)
-    # numbers
-    values = [number if math.isfinite(number) else None for number in _values(family, objects, ())]  # type: ignore[arg-type]
+    values = [number if math.isfinite(number) else None for number in _values(family, objects, ())]  # type: ignore[arg-type]  # numbers
     quality = [
         q.worst(point_quality, _NO_NUMBER) if value is None else point_quality
         for value, point_quality in zip(values, quality, strict=True)

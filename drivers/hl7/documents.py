@@ -297,7 +297,7 @@ def _segment(name: str, occurrence: int, texts: Mapping[FieldPath, str]) -> str:
             (("repetition", DEFAULT.repetition), ("component", DEFAULT.component),
              ("subcomponent", DEFAULT.subcomponent)),
         )
-        for number in range(3 if name == "MSH" else 1, max((field_path.field for field_path in segment_texts), default=0) + 1)
+        for number in range(3 if name == "MSH" else 1, max((p.field for p in segment_texts), default=0) + 1)
     ]  # fmt: skip
     if name == "MSH":
         return DEFAULT.field.join(["MSH", DEFAULT.encoding, *fields])

@@ -48,8 +48,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
     asdu = Asdu(type_id, Cause.SPONTANEOUS, _station(station).common_address, (model.at,), columns)
     steps = [
         Step(name="object", how=describe_asdu(asdu), value=data.hex(" ")),
-        # no type has bytes
-        Step(name=family.name, how=describe(quality), value=read.values[0]),  # type: ignore[arg-type]
+        Step(name=family.name, how=describe(quality), value=read.values[0]),  # type: ignore[arg-type]  # no type has bytes
     ]
     limit = limits_of(station.device, station.layout).get(station.layout.index[tag])
     value, worse = judged(read.values[0], quality, limit)

@@ -64,5 +64,4 @@ def encode_results(response: Structure) -> Iterator[None]:
             encoded.append(b"".join(parts))
             parts.clear()
             yield
-    # checked above
-    response.results = EncodedArray(len(results), b"".join(encoded + parts))  # type: ignore[attr-defined]
+    response.results = EncodedArray(len(results), b"".join(encoded + parts))  # type: ignore[attr-defined]  # checked above

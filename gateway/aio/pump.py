@@ -244,8 +244,7 @@ class Pump(asyncio.Protocol):
             transport.abort()  # type: ignore[attr-defined]  # uvloop's transports only duck-type
             return
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
-        # uvloop's transports only duck-type
-        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]
+        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]  # uvloop's transports only duck-type
         _notice_silence(transport, _UNACKNOWLEDGED_MS if self._moved is None else _TAKES_SLOWLY_MS)
         if self._moved is not None:
             _limit_unsent(transport)

@@ -78,8 +78,7 @@ class TrialRecord:
 
     def load_restart(self) -> TrialState | None:
         """Return the stored transaction state if it belongs to the pending change, otherwise None."""
-        # a union is no class
-        change, state = self.files.pending(), self._restart.read_json(TrialState | None, default=None)  # type: ignore[arg-type]
+        change, state = self.files.pending(), self._restart.read_json(TrialState | None, default=None)  # type: ignore[arg-type]  # a union is no class
         if change is None or state is None or change.about != state.about():
             return None
         return state

@@ -190,8 +190,10 @@ def _subcommand_faults(table: Mapping[str, click.Command]) -> Iterator[tuple[str
         elif not isinstance(group, click.Group):
             yield (
                 name,
-                f"feature {feature.name} declares the command '{name}', but '{parent}' is not a "
-                "command group",
+                (
+                    f"feature {feature.name} declares the command '{name}', but '{parent}' is not a "
+                    "command group"
+                ),
             )
         elif group.get_command(click.Context(group), subcommand) is not command:
             yield name, _clash(feature, name, f"the group '{parent}'")

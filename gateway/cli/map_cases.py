@@ -77,7 +77,8 @@ def _check_maps(names: Sequence[str], config: Path) -> int:
         missing = untested(compiled_map)
         failed += len(failures)
         echo(
-            f"{map_file.name}: {_summary(len(map_file.cases), len(failures))}, {_missing(compiled_map, missing)}"
+            f"{map_file.name}: {_summary(len(map_file.cases), len(failures))}, "
+            f"{_missing(compiled_map, missing)}"
         )
         for failure in failures:
             echo(f"  {failure}")

@@ -273,8 +273,10 @@ def _reach_problems(path: Path, host: HostSystem) -> list[str]:
     for directory in _OUT_OF_REACH:
         if _is_below(path, directory):
             return [
-                f"{path} is under {directory}, which the service cannot access: move it, for example to "
-                "/opt or /srv"
+                (
+                    f"{path} is under {directory}, which the service cannot access: move it, for example to "
+                    "/opt or /srv"
+                )
             ]
     for parent in reversed(path.parents):
         host_path = host.at(parent)

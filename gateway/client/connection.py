@@ -174,8 +174,7 @@ class ClientConnection(Generic[ClientT]):
         task = asyncio.create_task(work(client))
         self._has_tried.set()
         try:
-            # only read
-            waits: list[asyncio.Future[object]] = [task, self._dropped]  # type: ignore[list-item]
+            waits: list[asyncio.Future[object]] = [task, self._dropped]  # type: ignore[list-item]  # only read
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
                 return self._dropped.result()

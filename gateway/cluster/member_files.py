@@ -143,8 +143,7 @@ class MemberFiles:
                 self._unused.pop(digest, None)
             elif now_ns - self._unused.setdefault(digest, now_ns) > UNUSED_NS:
                 del self._unused[digest]
-                # mypy does not infer it
-                await self.worker.run(lambda digest=digest: self.contents.remove(digest))  # type: ignore[misc]
+                await self.worker.run(lambda digest=digest: self.contents.remove(digest))  # type: ignore[misc]  # mypy does not infer it
         missing = [reference for reference in named.values() if reference.digest not in present]
         self.missing = len(missing)
         if not missing:

@@ -276,8 +276,7 @@ class ClusterMember:
         for group, member in self.node.members.items():
             if self._give_away(member):
                 await self.channels.elect.until(
-                    # mypy does not infer it
-                    lambda led, group=group: led.group == group and led.leader != self.node.node,  # type: ignore[misc]
+                    lambda led, group=group: led.group == group and led.leader != self.node.node,  # type: ignore[misc]  # mypy does not infer it
                     timeout_s=HAND_OVER_S,
                 )
 

@@ -208,8 +208,7 @@ class DocumentMap(msgspec.Struct, frozen=True):
     def _place(self, path: tuple[PathPart, ...]) -> FilePosition:
         """Return the file position of a field path. A shape may be defined in another file."""
         root = self.shared.roots.get(str(path[1])) if path[0] == "shapes" else None
-        # `located` has checked that root is set
-        return place_of(root or self.root, path)  # type: ignore[arg-type]
+        return place_of(root or self.root, path)  # type: ignore[arg-type]  # `located` has checked that root is set
 
     def without_text(self) -> DocumentMap:
         """Return a copy without the test cases and the YAML tree, for a running gateway to keep."""

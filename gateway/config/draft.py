@@ -100,8 +100,10 @@ def map_text(draft: Draft, template: DraftDevice, *, driver: str) -> str:
         "checked": "one source",
     }
     lines = [
-        f"# Imported from {comment_of(draft.source)}. Save it in maps/, then reference it with "
-        f"`use: {template.name}`."
+        (
+            f"# Imported from {comment_of(draft.source)}. Save it in maps/, then reference it with "
+            f"`use: {template.name}`."
+        )
     ]
     lines += ["map:", *(f"  {key}: {flow(value)}" for key, value in about.items()), "", "template:"]
     lines += [f"  {key}: {flow(value)}" for key, value in template.keys.items()]

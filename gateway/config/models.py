@@ -163,8 +163,7 @@ class ServerLink(Link):
 
     role: Literal["server"] = Field(description="server: clients connect to the gateway and read its points.")
 
-    # not configurable: a server does not read devices
-    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]
+    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not configurable: a server does not read devices
 
     guard: ClassVar[str] = "transport: tls, or allow: with the permitted clients"
     """The keys that restrict who can connect, for the warning about open servers."""

@@ -98,8 +98,7 @@ class Report(Model):
 class PublishReport(Report):
     """The `report` settings of a publish rule."""
 
-    # adds "bend" to the base class's values
-    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]
+    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]  # adds "bend" to the base class's values
         "change",
         description="change: values that changed by more than their deadband, or whose quality changed; "
         "scan: every value; bend: only the corner points, chosen so that straight lines between them never "

@@ -120,8 +120,7 @@ class _Reader:
         value: Atom = event.value
         if not event.style and tag != "!":  # plain: neither quoted nor block text
             cached = self._known.get(event.value, _UNKNOWN)
-            # _UNKNOWN was excluded
-            value = self._plain(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]
+            value = self._plain(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]  # _UNKNOWN was excluded
         parent = self._stack[-1] if self._stack else None
         if type(parent) is not Mapping:
             self._attach(Scalar(value, position))

@@ -43,14 +43,12 @@ def shortest_floats(values: Sequence[T]) -> list[T]:
     float_indexes = [index for index, value in enumerate(values) if type(value) is float]
     if not float_indexes:
         return result
-    # floats, see above
-    floats: list[float] = [values[index] for index in float_indexes]  # type: ignore[misc]
+    floats: list[float] = [values[index] for index in float_indexes]  # type: ignore[misc]  # floats, see above
     singles = as_singles(floats)
     for index, value, single, short in zip(
         float_indexes, floats, singles, shortest_singles(singles), strict=True
     ):
-        # as above
-        result[index] = short if value == single else float(f"{value:.12g}")  # type: ignore[assignment]
+        result[index] = short if value == single else float(f"{value:.12g}")  # type: ignore[assignment]  # as above
     return result
 
 

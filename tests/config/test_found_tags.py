@@ -47,11 +47,15 @@ def test_references_to_undiscovered_tags_are_only_warnings(tmp_path: Path) -> No
     report = checked(tmp_path, None)
     assert said(tmp_path, report) == [
         "gateway.yaml:9:3: found device p1, whose tags have not been discovered yet",
-        "gateway.yaml:10:17: found sums/twice, which is calculated from tags that have not been "
-        "discovered yet",
+        (
+            "gateway.yaml:10:17: found sums/twice, which is calculated from tags that have not been "
+            "discovered yet"
+        ),
         "gateway.yaml:10:45: found sums/all, which is calculated from tags that have not been discovered yet",
-        "gateway.yaml:10:71: found sums/four, which is calculated from tags that have not been "
-        "discovered yet",
+        (
+            "gateway.yaml:10:71: found sums/four, which is calculated from tags that have not been "
+            "discovered yet"
+        ),
         "gateway.yaml:11:31: found '*/temp', which no tag matches",
         "gateway.yaml:12:28: found 'p1/temp', which no tag matches",
     ]

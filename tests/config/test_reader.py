@@ -112,8 +112,7 @@ def _places(node: object) -> list[str]:
     if isinstance(node, Mapping):
         key_positions = [str(position) for position in node.places.values()]
         return key_positions + [position for child in node.items.values() for position in _places(child)]
-    # a Sequence
-    return [position for child in node.items for position in _places(child)]  # type: ignore[attr-defined]
+    return [position for child in node.items for position in _places(child)]  # type: ignore[attr-defined]  # a Sequence
 
 
 def test_byte_order_mark_and_windows_line_endings_are_accepted() -> None:

@@ -138,8 +138,7 @@ def test_addresses_without_tables_continue_across_ranges(tmp_path: Path) -> None
 def test_points_of_a_pattern_stay_in_their_table(tmp_path: Path) -> None:
     expose = "expose: [{link: hmi, unit: 1, points: {d/p*: {at: %s, type: uint16, stride: 2}}}]"
     (rule,) = site_of(BARE % (ARRAY, expose % 40001), tmp_path).expose
-    # of Modbus
-    assert [str(point.model.at) for point in rule.points] == ["hr:0", "hr:2", "hr:4"]  # type: ignore[attr-defined]
+    assert [str(point.model.at) for point in rule.points] == ["hr:0", "hr:2", "hr:4"]  # type: ignore[attr-defined]  # of Modbus
     with pytest.raises(ConfigErrors, match="40001 for d/p2, in another table"):
         site_of(BARE % (ARRAY, expose % 39999), tmp_path)
 

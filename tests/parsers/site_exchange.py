@@ -52,10 +52,8 @@ class _Exchange:
     async def run(self) -> None:
         async with Plant(1, partial(parts_with, RULES), names=SITES) as plant:
             for site in plant.sites.values():
-                # every message passes here
-                site.hear = partial(self._hear, site.hear)  # type: ignore[method-assign]
-                # an input can name any site
-                site.ask = partial(_ask, site.ask)  # type: ignore[method-assign]
+                site.hear = partial(self._hear, site.hear)  # type: ignore[method-assign]  # every message passes here
+                site.ask = partial(_ask, site.ask)  # type: ignore[method-assign]  # an input can name any site
             writing = asyncio.create_task(self._write(plant))
             await self._is_over.wait()
             await asyncio.sleep(AFTER_S)

@@ -59,8 +59,7 @@ class Site:
         )
         self.uplinks = Uplinks(ports, committed=none, is_settled=none)
         for name, uplink in self.far.items():
-            # a fake
-            self.uplinks._running[name] = RunningUplink(none, none, uplink)  # type: ignore[arg-type]
+            self.uplinks._running[name] = RunningUplink(none, none, uplink)  # type: ignore[arg-type]  # a fake
 
     def after(self, seconds: int) -> tuple[str, ...]:
         """Advance by `seconds` and return the warnings."""

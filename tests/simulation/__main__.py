@@ -1,4 +1,4 @@
-"""`script/simulate`: as many seeds as time allows, or as many mutants of the code."""
+"""`script/simulate`: run the cluster simulation for a range of seeds, or run mutation tests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.simulation.campaign import ALGORITHMS, try_seed
 
 
 def main() -> int:
-    """1: something was violated."""
+    """Run the simulation. Return 1 if an invariant was violated."""
     parser = argparse.ArgumentParser(prog="script/simulate", description=__doc__)
     task = parser.add_mutually_exclusive_group()
     task.add_argument(
@@ -39,36 +39,36 @@ def main() -> int:
     parser.add_argument("--again", action="store_true", help="try mutants that survived before once more")
     results = Path(".mutants.jsonl")
     parser.add_argument("--results", type=Path, default=results, metavar="FILE", help="go on from there")
-    given = parser.parse_args()
-    if given.mutants is not None:
+    args = parser.parse_args()
+    if args.mutants is not None:
         return mutant_campaign.run(
-            seconds=60 * given.mutants,
-            jobs=given.jobs,
-            seed=given.start,
-            only=given.only,
-            results=given.results,
-            is_again=given.again,
+            seconds=60 * args.mutants,
+            jobs=args.jobs,
+            seed=args.start,
+            only=args.only,
+            results=args.results,
+            is_again=args.again,
         )
-    if given.seeds is None:
-        if given.sites != "combinations":
+    if args.seeds is None:
+        if args.sites != "combinations":
             parser.error("one of the arguments --seeds --mutants is required")
-        given.seeds = len(combinations())
-    seeds = range(given.start, given.start + given.seeds)
-    if given.sites:
-        return _simulate_sites(given.sites, seeds, jobs=given.jobs, minutes=given.minutes or math.inf)
+        args.seeds = len(combinations())
+    seeds = range(args.start, args.start + args.seeds)
+    if args.sites:
+        return _simulate_sites(args.sites, seeds, jobs=args.jobs, minutes=args.minutes or math.inf)
     steps = violations = unknown = done = 0
-    with multiprocessing.get_context("spawn").Pool(given.jobs) as pool:
-        for told in pool.imap_unordered(partial(try_seed, algorithm=given.algorithm), seeds):
+    with multiprocessing.get_context("spawn").Pool(args.jobs) as pool:
+        for result in pool.imap_unordered(partial(try_seed, algorithm=args.algorithm), seeds):
             done += 1
-            if isinstance(told, str):
+            if isinstance(result, str):
                 violations += 1
-                print(f"simulate: {told}", file=sys.stderr, flush=True)
+                print(f"simulate: {result}", file=sys.stderr, flush=True)
             else:
-                steps += told.steps
-                unknown += told.unknown_keys
+                steps += result.steps
+                unknown += result.unknown_keys
     undecided = f", {unknown} histories too long to judge" if unknown else ""
     print(
-        f"simulate: {given.algorithm}, {done} seeds from {given.start}, {steps} steps,"
+        f"simulate: {args.algorithm}, {done} seeds from {args.start}, {steps} steps,"
         f" {violations} violations{undecided}"
     )
     return 1 if violations or unknown else 0
@@ -79,11 +79,11 @@ def _simulate_sites(trial: str, seeds: range, *, jobs: int, minutes: float) -> i
     until_s = time.monotonic() + 60 * minutes
     spawn = multiprocessing.get_context("spawn")
     with spawn.Pool(jobs, initializer=prepare) as pool:
-        for told in pool.imap(partial(try_sites, trial=trial), seeds):
+        for result in pool.imap(partial(try_sites, trial=trial), seeds):
             done += 1
-            if told is not None:
+            if result is not None:
                 violations += 1
-                print(f"simulate: {told}", file=sys.stderr, flush=True)
+                print(f"simulate: {result}", file=sys.stderr, flush=True)
             if time.monotonic() > until_s:
                 break
     print(f"simulate: sites, {trial}, {done} seeds from {seeds.start}, {violations} violations")

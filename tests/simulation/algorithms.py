@@ -1,4 +1,4 @@
-"""The algorithms as simulated members run them: quick and small, so that every limit is met."""
+"""Consensus algorithms with short timeouts and small limits, so that simulations reach every limit."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LAWS: dict[str, Callable[[str], Laws]] = {
     "pbft": PbftLaws,
     "zab": ZabLaws,
 }
-"""What must always be true of members, by the name of their algorithm."""
+"""Invariant checkers by algorithm name."""
 
 
 def paxos(**settings: Any) -> Algorithm:

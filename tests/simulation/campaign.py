@@ -1,4 +1,4 @@
-"""One seed's run: faults while clients work, then everything heals and must agree."""
+"""Run one seed: inject faults while clients work, then remove the faults and check that members converge."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.simulation.machine import MS
 from tests.simulation.world import Options, World, raft
 
 CLIENTS = 5
-STEPS = 2500  # of chaos; healing takes some more
+STEPS = 2500  # with faults; recovery takes additional steps
 SECONDS_TO_HEAL = 8
 
 ALGORITHMS: dict[str, Callable[[Options], Algorithm]] = {
@@ -31,11 +31,11 @@ ALGORITHMS: dict[str, Callable[[Options], Algorithm]] = {
     "paxos": lambda _: paxos(),
     "zab": lambda _: zab(),
 }
-"""By the name in the configuration."""
+"""Algorithm factories by configuration name."""
 
 
 class Report(msgspec.Struct):
-    """What happened, for people."""
+    """Human-readable summary of a run."""
 
     seed: int
     steps: int
@@ -44,12 +44,12 @@ class Report(msgspec.Struct):
     entries: int
     terms: int
     faults: dict[str, int]
-    unknown_keys: int = 0  # histories that were too long to judge
+    unknown_keys: int = 0  # histories that were too long to check
     healed: int = 0  # members that lost a part of their log and got it again
 
 
 def options_of(seed: int, algorithm: str = "raft") -> Options:
-    """What there is in the world of a seed. Only Raft has witnesses, and reads by time."""
+    """Return the options for a seed. Only Raft has witnesses and lease reads."""
     is_raft = algorithm == "raft"
     nodes = 5 if seed % 3 == 0 else 3
     return Options(
@@ -62,21 +62,21 @@ def options_of(seed: int, algorithm: str = "raft") -> Options:
 
 
 def run_seed(seed: int, *, algorithm: str = "raft", steps: int = STEPS) -> Report | doubting.Report:
-    """Raises `AssertionError` for whatever must never be; whatever it raises says how to repeat it."""
+    """Run one seed. Raise `AssertionError` on a violation; every exception notes how to reproduce it."""
     options = options_of(seed, algorithm)
-    as_begun = f"{options}"
+    initial_options = f"{options}"
     try:
-        if algorithm == "pbft":  # members are fixed there, and some lie
+        if algorithm == "pbft":  # PBFT has its own simulation, with Byzantine members
             return doubting.run_seed(seed)
         return run_options(seed, options, algorithm=algorithm, steps=steps)
     except Exception as error:
-        error.add_note(f"seed {seed} of {algorithm}, commit {commit()}, {as_begun}")
+        error.add_note(f"seed {seed} of {algorithm}, commit {commit()}, {initial_options}")
         error.add_note(f"again: script/simulate --seeds 1 --start {seed} --algorithm {algorithm}")
         raise
 
 
 def commit() -> str:
-    """Of the code that ran; empty where nobody knows."""
+    """Return the current Git commit, or an empty string if it is unknown."""
     command = ("git", "describe", "--always", "--dirty")
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
@@ -112,18 +112,18 @@ def run_options(seed: int, options: Options, *, algorithm: str, steps: int) -> R
 
 
 def try_seed(seed: int, *, algorithm: str) -> Report | doubting.Report | str:
-    """What happened, or what must never happen and did."""
+    """Run one seed and return its report, or a description of the failure."""
     logging.disable(logging.CRITICAL)  # disks fail all the time here
     try:
         return run_seed(seed, algorithm=algorithm)
     except Exception as error:  # noqa: BLE001 - whatever it is, the other seeds go on
-        where = "".join(traceback.format_tb(error.__traceback__)[-2:])
+        frames = "".join(traceback.format_tb(error.__traceback__)[-2:])
         notes = "\n".join(getattr(error, "__notes__", ()))
-        return f"{type(error).__name__}: {error}\n{notes}\n{where}"
+        return f"{type(error).__name__}: {error}\n{notes}\n{frames}"
 
 
 def heal(world: World, clients: list[Client]) -> None:
-    """Faults end; whoever can run does, and all agree in bounded time, and after a power cut too."""
+    """Remove all faults and check that members converge in bounded time, also after a power cut."""
     world.cut = set()
     options = world.options
     options.loss = options.duplicate = 0.0
@@ -131,7 +131,7 @@ def heal(world: World, clients: list[Client]) -> None:
     for machine in world.machines.values():
         machine.go_on()
         machine.set_clock_rate(1.0)
-    world.run(1500 * MS)  # clients get their last answers
+    world.run(1500 * MS)  # let clients receive their last responses
     for client in clients:
         client.is_stopped = True
     before = settle(world)
@@ -142,7 +142,7 @@ def heal(world: World, clients: list[Client]) -> None:
 
 
 def settle(world: World) -> dict[GroupId, int]:
-    """Run until all are equal, and say how far each group is."""
+    """Run until all members agree, and return the applied index of each group."""
     until_ns = world.now_ns + SECONDS_TO_HEAL * 1000 * MS
     while True:
         switch_on_all(world)
@@ -150,15 +150,15 @@ def settle(world: World) -> dict[GroupId, int]:
             remove(world)
         world.run(500 * MS)
         switch_off_removed(world)
-        found = {group: agreed(world, group) for group in world.groups}
-        problems = [problem for problem in found.values() if isinstance(problem, str)]
+        results = {group: agreed(world, group) for group in world.groups}
+        problems = [problem for problem in results.values() if isinstance(problem, str)]
         if not problems:
-            return {group: applied for group, applied in found.items() if isinstance(applied, int)}
+            return {group: applied for group, applied in results.items() if isinstance(applied, int)}
         assert world.now_ns < until_ns, f"seed {world.seed}: {SECONDS_TO_HEAL} s after all faults {problems}"
 
 
 def switch_on_all(world: World) -> None:
-    """A disk that failed before ends its member only when it is written to."""
+    """Repair all disks and start stopped members. A failed disk only stops its member on the next write."""
     for machine in world.machines.values():
         machine.disk.crash_at = machine.disk.sync_error = 0
         machine.disk.room = None
@@ -167,7 +167,7 @@ def switch_on_all(world: World) -> None:
 
 
 def agreed(world: World, group: GroupId) -> int | str:
-    """The last entry of all members, or why they are not equal."""
+    """Return the applied index that all members share, or the reason why they differ."""
     leader = world.leader(group)
     if leader is None:
         return f"nobody leads group {group}"
@@ -176,16 +176,16 @@ def agreed(world: World, group: GroupId) -> int | str:
     if leading.applied != leading.last:
         return f"the leader of group {group} has not decided everything: {leading}"
     states = set()
-    told = []
+    audits = []
     for number in sorted(quorum.everybody(members)):
         machine = world.machines[number]
-        if machine.lost:  # what it promised is gone; too few others may be left to remove it
+        if machine.lost:  # its acknowledged state is lost, and there may be no quorum left to remove it
             continue
         if machine.node is None:
             return f"member {number} does not start"
         member = machine.node.members[group]
-        told.append(member.strategy.audit())
+        audits.append(member.strategy.audit())
         states.add((member.store.applied, "" if number in members.witnesses else member.store.digest()))
     if len(states) > 1 + bool(members.witnesses) or len({applied for applied, _ in states}) > 1:
-        return f"members of group {group} do not catch up: {told}"
+        return f"members of group {group} do not catch up: {audits}"
     return leader.store.applied

@@ -1,4 +1,4 @@
-"""People who use the simulated store, and note what they saw."""
+"""Clients of the simulated store that record their operations in a history."""
 
 from __future__ import annotations
 
@@ -16,14 +16,11 @@ from tests.simulation.world import World
 Do: TypeAlias = Callable[[Machine, int], None]
 KEYS = (b"a", b"b", b"c")  # in each group
 PATIENCE_NS = 1500 * MS
-CALLS_MAX = 250  # of all clients: more are too many orders to look through
+CALLS_MAX = 250  # across all clients; longer histories are too expensive to check
 
 
 class Client:
-    """One thing after the other, at whichever member.
-
-    What got no answer is asked again as the same request.
-    """
+    """A client that sends one request at a time to a random member and retries it on timeout."""
 
     def __init__(self, world: World, number: int, history: History) -> None:
         self.world, self.number, self.history = world, number, history
@@ -33,12 +30,12 @@ class Client:
         self.calls = 0
         self.is_stopped = False
         self._seen: dict[bytes, bytes | None] = {}
-        self._turn = 0  # an answer to an earlier attempt is none
+        self._turn = 0  # attempt number, used to ignore responses to earlier attempts
         self._revision = 0
         world.after(number * MS, self.go_on)
 
     def go_on(self) -> None:
-        """The next thing."""
+        """Start the next operation."""
         if self.is_stopped or len(self.history.calls) >= CALLS_MAX:
             return
         chance = self.world.chance
@@ -60,59 +57,59 @@ class Client:
         self._attempt(partial(self._write, call))
 
     def _attempt(self, do: Do) -> None:
-        """At some member that runs; again elsewhere where no answer comes."""
+        """Send the request to a random running member, and retry on timeout."""
         world = self.world
         self._turn += 1
-        turn = self._turn
+        attempt = self._turn
         running = [machine for machine in world.machines.values() if machine.node is not None]
         if running:
             machine = world.chance.choice(running)
-            machine.do(partial(do, machine, turn))
+            machine.do(partial(do, machine, attempt))
             machine.wake()
-        world.after(PATIENCE_NS, lambda: self._again(do, turn))
+        world.after(PATIENCE_NS, lambda: self._again(do, attempt))
 
-    def _again(self, do: Do, turn: int) -> None:
-        if turn == self._turn and not self.is_stopped:
+    def _again(self, do: Do, attempt: int) -> None:
+        if attempt == self._turn and not self.is_stopped:
             self._attempt(do)
 
-    def _later(self, do: Do, turn: int) -> None:
-        """It did not happen: try once more, soon."""
-        self.world.after(self.world.chance.randrange(20 * MS, 200 * MS), lambda: self._again(do, turn))
+    def _later(self, do: Do, attempt: int) -> None:
+        """Retry a rejected request after a short delay."""
+        self.world.after(self.world.chance.randrange(20 * MS, 200 * MS), lambda: self._again(do, attempt))
 
     def _rest(self) -> None:
         self._turn += 1
         self.world.after(self.world.chance.randrange(60 * MS), self.go_on)
 
-    # What is asked
+    # Requests
 
-    def _open(self, machine: Machine, turn: int) -> None:
-        def answered(answer: Answer) -> None:
-            if turn == self._turn:
-                if isinstance(answer, Outcome):
-                    self.session = answer.revision
+    def _open(self, machine: Machine, attempt: int) -> None:
+        def on_response(response: Answer) -> None:
+            if attempt == self._turn:
+                if isinstance(response, Outcome):
+                    self.session = response.revision
                     self._rest()
                 else:
-                    self._later(self._open, turn)
+                    self._later(self._open, attempt)
 
         now_ns = machine.now_ns()
         assert machine.node is not None
-        machine.node.members[self.group].ask(Open(), answered, now_ns, until_ns=now_ns + PATIENCE_NS)
+        machine.node.members[self.group].ask(Open(), on_response, now_ns, until_ns=now_ns + PATIENCE_NS)
 
-    def _write(self, call: Call, machine: Machine, turn: int) -> None:
-        def answered(answer: Answer) -> None:
-            if turn != self._turn or isinstance(answer, Unknown):
+    def _write(self, call: Call, machine: Machine, attempt: int) -> None:
+        def on_response(response: Answer) -> None:
+            if attempt != self._turn or isinstance(response, Unknown):
                 return
-            if isinstance(answer, Refusal):
-                self._later(partial(self._write, call), turn)
+            if isinstance(response, Refusal):
+                self._later(partial(self._write, call), attempt)
                 return
-            if answer.error or answer.revision < self._revision:
+            if response.error or response.revision < self._revision:
                 raise Broken(
-                    f"seed {self.world.seed}: client {self.number} is told {answer}"
+                    f"seed {self.world.seed}: client {self.number} is told {response}"
                     f" after revision {self._revision}"
                 )
-            self._revision = answer.revision
-            call.ended, call.is_done = self.world.now_ns, answer.is_done
-            if answer.is_done:
+            self._revision = response.revision
+            call.ended, call.is_done = self.world.now_ns, response.is_done
+            if response.is_done:
                 self._seen[call.key] = call.written
             self._rest()
 
@@ -124,19 +121,19 @@ class Client:
         now_ns = machine.now_ns()
         assert machine.node is not None
         machine.node.members[self.group].ask(
-            Transaction(checks, (put,)), answered, now_ns, until_ns=now_ns + PATIENCE_NS,
+            Transaction(checks, (put,)), on_response, now_ns, until_ns=now_ns + PATIENCE_NS,
             session=self.session, serial=self.serial, settled=self.serial - 1,
         )  # fmt: skip
 
-    def _read(self, call: Call, machine: Machine, turn: int) -> None:
+    def _read(self, call: Call, machine: Machine, attempt: int) -> None:
         assert machine.node is not None
         member = machine.node.members[self.group]
 
-        def answered(problem: Refusal | Unknown | None) -> None:
-            if turn != self._turn:
+        def on_response(problem: Refusal | Unknown | None) -> None:
+            if attempt != self._turn:
                 return
             if problem is not None:
-                self._later(partial(self._read, call), turn)
+                self._later(partial(self._read, call), attempt)
                 return
             item = member.store.get(call.key)
             call.seen = None if item is None else item.value
@@ -145,4 +142,4 @@ class Client:
             self._rest()
 
         now_ns = machine.now_ns()
-        member.read(answered, now_ns, until_ns=now_ns + PATIENCE_NS)
+        member.read(on_response, now_ns, until_ns=now_ns + PATIENCE_NS)

@@ -1,6 +1,6 @@
-"""Wrong programs made from the right one: in each, one condition, comparison, step or value is another.
+"""Generate mutants, each of which changes one condition, comparison, statement or value.
 
-A mutant is named by what it changes, not by its line, so that its name outlives other changes of the file.
+A mutant is named after its change, not its line, so the name survives other edits to the file.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NEAR: Final[dict[type[ast.cmpop], type[ast.cmpop]]] = {
     ast.Gt: ast.GtE,
     ast.GtE: ast.Gt,
 }
-SPEAKING: Final = ("_log", "logger", "broken")  # what is only told to people is no decision
+SPEAKING: Final = ("_log", "logger", "broken")  # logging calls are not mutated
 FOR_PEOPLE: Final = ("__repr__", "__str__")
 
 Change = Callable[[Any], ast.AST]
@@ -28,14 +28,15 @@ Change = Callable[[Any], ast.AST]
 class CodeMutant(NamedTuple):
     """One change of one file."""
 
-    path: str  # from the project's root
+    path: str  # relative to the project root
     line: int
-    name: str  # function, what stood there, what stands there now
-    lines: range  # of the statement, without those inside of it: whoever runs one of them reaches the change
+    name: str  # function, original code and replacement
+    # lines of the statement, excluding nested ones; a test that runs any of them reaches the change
+    lines: range
 
     @property
     def key(self) -> str:
-        """Without the line."""
+        """Identifier that does not depend on the line number."""
         return f"{self.path} {self.name}"
 
     def __str__(self) -> str:
@@ -51,20 +52,20 @@ class _Site(NamedTuple):
 
 
 def mutants_of(root: Path, path: str) -> Iterator[CodeMutant]:
-    """Every one that can be made of a file."""
+    """Yield all mutants of a file."""
     for site in _sites((root / path).read_text()):
         yield CodeMutant(path, site.line, site.name, site.lines)
 
 
 def build(root: Path, mutant: CodeMutant) -> ast.Module:
-    """The changed program. Raises `LookupError` where the file has no such place any more."""
+    """Return the mutated module. Raise `LookupError` if the mutated code no longer exists."""
     text = (root / mutant.path).read_text()
-    site = next((one for one in _sites(text) if one.name == mutant.name), None)
+    site = next((candidate for candidate in _sites(text) if candidate.name == mutant.name), None)
     if site is None:
         raise LookupError(f"{mutant.path} has no place for: {mutant.name}")
     tree = ast.parse(text)
-    wanted = next(node for place, node in enumerate(ast.walk(tree)) if place == site.place)
-    changed = _Replace(wanted, site.change(copy.deepcopy(wanted))).visit(tree)
+    target = next(node for index, node in enumerate(ast.walk(tree)) if index == site.place)
+    changed = _Replace(target, site.change(copy.deepcopy(target))).visit(tree)
     return ast.fix_missing_locations(changed)
 
 
@@ -78,13 +79,13 @@ class _Replace(ast.NodeTransformer):
 
 @cache
 def _sites(text: str) -> list[_Site]:
-    """Looked for once: a hundred times as much work as one change."""
+    """Return all mutation sites. Cached, because this costs a hundred times as much as one mutation."""
     tree = ast.parse(text)
     owners = _owners(tree)
     seen: Counter[str] = Counter()
-    found = []
-    for place, node in enumerate(ast.walk(tree)):
-        if node not in owners:  # not within a function, or only told to people
+    sites = []
+    for index, node in enumerate(ast.walk(tree)):
+        if node not in owners:  # outside any function, or only used for messages
             continue
         owner, lines = owners[node]
         for change in _changes(node):
@@ -95,12 +96,12 @@ def _sites(text: str) -> list[_Site]:
             seen[name] += 1
             if seen[name] > 1:
                 name = f"{name} (#{seen[name]})"
-            found.append(_Site(place, getattr(node, "lineno", 0), name, lines, change))
-    return found
+            sites.append(_Site(index, getattr(node, "lineno", 0), name, lines, change))
+    return sites
 
 
 def _owners(tree: ast.Module) -> dict[ast.AST, tuple[str, range]]:
-    """The function that each node stands in, and the lines of its statement."""
+    """Map each node to its enclosing function and the lines of its statement."""
     owners: dict[ast.AST, tuple[str, range]] = {}
 
     def visit(node: ast.AST, name: str, lines: range | None) -> None:
@@ -116,23 +117,23 @@ def _owners(tree: ast.Module) -> dict[ast.AST, tuple[str, range]]:
                 and not isinstance(child, ast.arguments)
                 and not _is_speech(child)
             ):
-                here = _lines_of(child) if isinstance(child, ast.stmt) else lines
-                owners[child] = name, here
-                visit(child, name, here)
+                child_lines = _lines_of(child) if isinstance(child, ast.stmt) else lines
+                owners[child] = name, child_lines
+                visit(child, name, child_lines)
 
     visit(tree, "", None)
     return owners
 
 
 def _lines_of(statement: ast.stmt) -> range:
-    """Without those of statements within it."""
+    """Return the lines of a statement, excluding nested statements."""
     body = getattr(statement, "body", None)
     end = body[0].lineno - 1 if body else statement.end_lineno or 0
     return range(statement.lineno, max(statement.lineno, end) + 1)
 
 
 def _is_speech(node: ast.AST) -> bool:
-    """Texts, and whatever only decides whether and how something is said."""
+    """Return whether the node only builds or logs a message."""
     if isinstance(node, ast.JoinedStr | ast.Raise):
         return True
     if isinstance(node, ast.Expr):
@@ -152,28 +153,28 @@ def _text(node: ast.AST) -> str:
 
 
 def _changes(node: ast.AST) -> Iterator[Change]:
-    """Of one place in the program."""
+    """Yield the possible mutations of a node."""
     for kind, changes in CHANGES.items():
         if isinstance(node, kind):
             yield from changes(node)
 
 
 def _of_condition(node: ast.If | ast.IfExp | ast.While) -> Iterator[Change]:
-    if not isinstance(node, ast.While):  # it would never end
+    if not isinstance(node, ast.While):  # the loop would never end
         yield lambda old: _with(old, test=ast.Constant(value=True))
     yield lambda old: _with(old, test=ast.Constant(value=False))
 
 
 def _of_answer(node: ast.Return) -> Iterator[Change]:
-    """Of a question: always no, always yes."""
+    """Replace a returned condition with `False` and with `True`."""
     if isinstance(node.value, ast.Compare | ast.BoolOp):
         yield lambda old: _with(old, value=ast.Constant(value=False))
         yield lambda old: _with(old, value=ast.Constant(value=True))
 
 
 def _of_alternatives(node: ast.BoolOp) -> Iterator[Change]:
-    for place in range(len(node.values)):
-        yield lambda old, place=place: _without(old, place)
+    for index in range(len(node.values)):
+        yield lambda old, place=index: _without(old, place)
 
 
 def _of_comparison(node: ast.Compare) -> Iterator[Change]:
@@ -197,7 +198,7 @@ def _of_statement(node: ast.Expr | ast.Assign | ast.AugAssign) -> Iterator[Chang
         is_step = isinstance(node.value, ast.Call) and not ast.unparse(node.value).startswith(SPEAKING)
     else:
         targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-        is_step = all(isinstance(one, ast.Attribute | ast.Subscript) for one in targets)
+        is_step = all(isinstance(target, ast.Attribute | ast.Subscript) for target in targets)
     if is_step:
         yield lambda _: ast.Pass()
 
@@ -208,15 +209,15 @@ def _of_call(node: ast.Call) -> Iterator[Change]:
         yield lambda old: old.args[0]
         yield lambda old: old.args[1]
     elif name == "Record":
-        for place, given in enumerate(node.args):
-            if isinstance(given, ast.Attribute) and place > 1:
-                yield lambda old, place=place: _with_argument(old, place)
+        for index, argument in enumerate(node.args):
+            if isinstance(argument, ast.Attribute) and index > 1:
+                yield lambda old, place=index: _with_argument(old, place)
 
 
 def _of_collection(node: ast.SetComp | ast.GeneratorExp | ast.ListComp) -> Iterator[Change]:
     parts = node.elt.elts if isinstance(node.elt, ast.Tuple) else []
-    for place in range(len(parts)):
-        yield lambda old, place=place: _without_part(old, place)
+    for index in range(len(parts)):
+        yield lambda old, place=index: _without_part(old, place)
     for number, generator in enumerate(node.generators):
         if generator.ifs:
             yield lambda old, number=number: _without_filter(old, number)
@@ -240,18 +241,18 @@ def _with(node: Any, **fields: Any) -> Any:
     return node
 
 
-def _without(node: ast.BoolOp, place: int) -> ast.AST:
-    left = [value for number, value in enumerate(node.values) if number != place]
+def _without(node: ast.BoolOp, index: int) -> ast.AST:
+    left = [value for number, value in enumerate(node.values) if number != index]
     return left[0] if len(left) == 1 else _with(node, values=left)
 
 
-def _with_argument(node: ast.Call, place: int) -> ast.AST:
-    node.args[place] = ast.Constant(value=0)
+def _with_argument(node: ast.Call, index: int) -> ast.AST:
+    node.args[index] = ast.Constant(value=0)
     return node
 
 
-def _without_part(node: Any, place: int) -> ast.AST:
-    del node.elt.elts[place]
+def _without_part(node: Any, index: int) -> ast.AST:
+    del node.elt.elts[index]
     return node
 
 

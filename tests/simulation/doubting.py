@@ -1,4 +1,4 @@
-"""PBFT in the simulated world: some members lie, the others must agree all the same."""
+"""PBFT simulation: honest members must agree although some members are Byzantine."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SECONDS_TO_HEAL = 30
 
 
 class Toy(PbftAlgorithm):
-    """PBFT as simulated members run it: quick and small, and each with its own keys and clock."""
+    """PBFT with short timeouts and small limits. Each member has its own keys and clock."""
 
     def __init__(self) -> None:
         settings = Settings(
@@ -58,7 +58,7 @@ class Toy(PbftAlgorithm):
 
 
 class DoubtingWorld(World):
-    """`liars` of the members lie from the beginning to the end, healing included."""
+    """A world in which `liars` members are Byzantine for the whole run, including recovery."""
 
     def __init__(self, seed: int, *, nodes: int, liars: int, toy: Toy | None = None) -> None:
         self.liars: dict[NodeId, Liar] = {}
@@ -77,8 +77,8 @@ class DoubtingWorld(World):
     def post(self, sender: NodeId, to: NodeId, group: GroupId, message: Any) -> None:
         liar = self.liars.get(sender)
         if liar is None or isinstance(message, OurMessage):
-            told = liar.falsify(message) if liar and isinstance(message, Outline | GotPart) else message
-            super().post(sender, to, group, told)
+            outgoing = liar.falsify(message) if liar and isinstance(message, Outline | GotPart) else message
+            super().post(sender, to, group, outgoing)
             return
         for pretended, lie in liar.speak(to, message):
             super().post(pretended, to, group, lie)
@@ -93,7 +93,7 @@ class DoubtingWorld(World):
             super().watch(machine, group, member)
 
     def honest(self) -> list[Machine]:
-        """Who lost what he promised is one of those that may do anything, and stays out."""
+        """Return the honest machines. One that lost acknowledged state counts as faulty."""
         return [
             machine
             for machine in self.machines.values()
@@ -101,14 +101,14 @@ class DoubtingWorld(World):
         ]
 
     def voters(self) -> tuple[NodeId, ...]:
-        """As an honest member knows them who knows most."""
-        told = [told for machine in self.honest() if (told := world_audit(machine)) is not None]
-        newest = max(told, key=lambda one: one.term, default=None)
+        """Return the voters according to the honest member with the highest term."""
+        audits = [audits for machine in self.honest() if (audits := world_audit(machine)) is not None]
+        newest = max(audits, key=lambda audit: audit.term, default=None)
         return () if newest is None else newest.members.voters
 
 
 class Report(msgspec.Struct):
-    """What happened, for people."""
+    """Human-readable summary of a run."""
 
     seed: int
     steps: int
@@ -118,19 +118,19 @@ class Report(msgspec.Struct):
     views: int
     faults: dict[str, int]
     lies: dict[str, int]
-    changes: int  # of members
-    unknown_keys: int = 0  # histories that were too long to judge
+    changes: int  # membership changes
+    unknown_keys: int = 0  # histories that were too long to check
 
 
 def run_seed(seed: int, *, steps: int = STEPS) -> Report:
-    """Raises `AssertionError` for whatever must never be."""
+    """Run one seed. Raise `AssertionError` on a violation."""
     nodes = {0: 7, 1: 5, 2: 6}.get(seed % 8, 4)
     liars = 0 if seed % 5 == 4 else sizes.faults_of(nodes)
     return run_world(DoubtingWorld(seed, nodes=nodes, liars=liars), steps=steps)
 
 
 def add(world: DoubtingWorld) -> None:
-    """A new computer asks to be taken in: each member says for itself whether it may."""
+    """Start a new machine that requests to join. Each member decides independently whether to admit it."""
     if len(world.voters()) < MEMBERS_MAX and len(world.machines) < MACHINES_MAX:
         number = max(world.machines) + 1
         for liar in world.liars.values():
@@ -140,7 +140,9 @@ def add(world: DoubtingWorld) -> None:
 
 
 def remove(world: DoubtingWorld) -> None:
-    """One leaves: its operator says so on every member. The others must still be enough for the liars."""
+    """Request the removal of a member on every member, provided that the rest can still
+    tolerate the liars.
+    """
     voters = world.voters()
     liars = sum(voter in world.liars for voter in voters)
     leaving = [voter for voter in voters if world.machines[voter].is_leaving]
@@ -176,15 +178,15 @@ CHANGES: dict[Callable[[Any], None], int] = {
     faults.transfer: 10,
     faults.good_network: 30,
 }
-"""In every third run, above all members change."""
+"""Fault weights for every third run, which concentrates on membership changes."""
 
 
 def run_world(world: DoubtingWorld, *, steps: int) -> Report:
-    """Faults and lies, then lies only."""
+    """Run with faults and Byzantine members, then with Byzantine members only."""
     history = History()
     clients = [Client(world, number, history) for number in range(1, CLIENTS + 1)]
     happened: Counter[str] = Counter()
-    often = FAULTS | {faults.rot: 0 if world.liars else 8}  # both would be more than f
+    often = FAULTS | {faults.rot: 0 if world.liars else 8}  # both together would exceed f faults
     pause_ms = 400
     if world.seed % 3 == 2:
         often |= CHANGES
@@ -218,7 +220,7 @@ def run_world(world: DoubtingWorld, *, steps: int) -> Report:
 
 
 def heal(world: DoubtingWorld, clients: list[Client]) -> None:
-    """The network and disks are well; liars go on. Whoever is honest gets answers, and all of them agree."""
+    """Repair the network and disks, keep the liars, and check that honest members respond and agree."""
     faults.good_network(world)
     world.options.sync_ms = 3
     for machine in world.machines.values():
@@ -240,42 +242,42 @@ def heal(world: DoubtingWorld, clients: list[Client]) -> None:
     views = {believed(machine).term for machine in world.honest()}
     settle(world)
     if len(views | {believed(machine).term for machine in world.honest()}) > 1:
-        told = [world_audit(machine) for machine in world.machines.values()]
+        audits = [world_audit(machine) for machine in world.machines.values()]
         raise Broken(
-            f"seed {world.seed}: without the liars every vote is needed, and some are missing: {told}"
+            f"seed {world.seed}: without the liars every vote is needed, and some are missing: {audits}"
         )
 
 
 def settle(world: DoubtingWorld) -> None:
-    """Each honest member has something done; then all of them have the same state."""
-    answers: dict[NodeId, Answer] = {}
+    """Execute a request on each honest member, then check that all have the same state."""
+    responses: dict[NodeId, Answer] = {}
     until_ns = world.now_ns + SECONDS_TO_HEAL * 1000 * MS
     for machine in world.honest():
-        ask(machine, answers)
-    world.run(SECONDS_TO_HEAL * 1000 * MS, until=lambda: len(answers) == len(world.honest()))
-    told = [world_audit(machine) for machine in world.machines.values()]
-    if len(answers) < len(world.honest()):
-        raise Broken(f"seed {world.seed}: nothing gets done after all faults: {answers} {told}")
+        ask(machine, responses)
+    world.run(SECONDS_TO_HEAL * 1000 * MS, until=lambda: len(responses) == len(world.honest()))
+    audits = [world_audit(machine) for machine in world.machines.values()]
+    if len(responses) < len(world.honest()):
+        raise Broken(f"seed {world.seed}: nothing gets done after all faults: {responses} {audits}")
     world.run(max(0, until_ns - world.now_ns), until=lambda: len(states(world)) == 1)
     if len(states(world)) > 1:
-        raise Broken(f"seed {world.seed}: honest members do not catch up: {told}")
+        raise Broken(f"seed {world.seed}: honest members do not catch up: {audits}")
 
 
-def ask(machine: Machine, answers: dict[NodeId, Answer]) -> None:
-    """Until it is done: who got his own request within a snapshot does not know what became of it."""
+def ask(machine: Machine, responses: dict[NodeId, Answer]) -> None:
+    """Retry a request until it succeeds. Its outcome is unknown if the member receives it in a snapshot."""
 
-    def answered(answer: Answer) -> None:
-        if isinstance(answer, Outcome):
-            answers[machine.number] = answer
+    def on_response(response: Answer) -> None:
+        if isinstance(response, Outcome):
+            responses[machine.number] = response
         else:
-            machine.soon(MS, lambda: ask(machine, answers))
+            machine.soon(MS, lambda: ask(machine, responses))
 
     def do() -> None:
         assert machine.node is not None
         now_ns = machine.now_ns()
         machine.node.members[GROUP].ask(
             Put(b"probe", b"%d" % machine.number),
-            answered,
+            on_response,
             now_ns,
             until_ns=now_ns + 3000 * MS,
         )
@@ -289,15 +291,15 @@ def world_audit(machine: Machine) -> Audit | None:
 
 
 def believed(machine: Machine) -> Audit:
-    told = world_audit(machine)
-    assert told is not None, f"member {machine.number} does not run"
-    return told
+    audit = world_audit(machine)
+    assert audit is not None, f"member {machine.number} does not run"
+    return audit
 
 
 def states(world: DoubtingWorld) -> set[tuple[int, str]]:
-    found = set()
+    member_states = set()
     for machine in world.honest():
         assert machine.node is not None, f"member {machine.number} does not run"
         store = machine.node.members[GROUP].store
-        found.add((store.applied, store.digest()))
-    return found
+        member_states.add((store.applied, store.digest()))
+    return member_states

@@ -1,4 +1,4 @@
-"""What goes wrong with simulated members: each fault is a function of the world."""
+"""Faults to inject into a simulated cluster. Each is a function of the world."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MACHINES_MAX = 6
 
 
 def some_machine(world: World) -> Machine:
-    """Rather often the one that leads: that is where most can go wrong."""
+    """Choose a random machine, preferring the leader, where most can go wrong."""
     leader = world.leader()
     if leader is not None and world.chance.random() < 0.4:
         return world.machines[leader.node]
@@ -32,19 +32,19 @@ def power_cut(world: World) -> None:
 
 
 def cut_in_the_middle(world: World) -> None:
-    """Between any two steps on the disk."""
+    """Cut the power between two disk operations."""
     disk = some_machine(world).disk
     disk.crash_at = len(disk.operations) + world.chance.randrange(1, 15)
 
 
 def cut_everywhere(world: World) -> None:
-    """The site has no power."""
+    """Cut the power of all machines."""
     for machine in world.machines.values():
         machine.crash()
 
 
 def kill(world: World) -> None:
-    """The program alone: the disk goes on, and has not synced everything that can be read."""
+    """Kill only the process. Unsynced data remains readable on the disk."""
     machine = some_machine(world)
     machine.dies_alone = True
     machine.disk.crash_at = len(machine.disk.operations) + world.chance.randrange(1, 15)
@@ -60,7 +60,7 @@ def go_on(world: World) -> None:
 
 
 def bend_clock(world: World) -> None:
-    """As far as the settings allow."""
+    """Change a clock's rate within the permitted drift."""
     some_machine(world).set_clock_rate(1 + world.chance.uniform(-DRIFT, DRIFT))
 
 
@@ -78,13 +78,13 @@ def bad_network(world: World) -> None:
 
 
 def partition(world: World) -> None:
-    """Each way on its own."""
+    """Cut random links, each direction independently."""
     numbers, share = sorted(world.machines), world.chance.choice((0.2, 0.5))
     world.cut = {(a, b) for a in numbers for b in numbers if a != b and world.chance.random() < share}
 
 
 def split(world: World) -> None:
-    """Two halves that do not hear each other."""
+    """Partition the network into two halves."""
     numbers = sorted(world.machines)
     half = set(world.chance.sample(numbers, len(numbers) // 2))
     world.cut = {(a, b) for a in numbers for b in numbers if (a in half) != (b in half)}
@@ -101,7 +101,7 @@ def slow_disk(world: World) -> None:
 
 
 def broken_disk(world: World) -> None:
-    """One sync fails: the member must stop, and what it wrote since may be gone."""
+    """Make one sync fail. The member must stop, and unsynced data may be lost."""
     some_machine(world).disk.sync_error = errno.EIO
 
 
@@ -118,17 +118,17 @@ def snapshot(world: World) -> None:
 
 
 def ask_leader(world: World, group: GroupId, change: Members | Transfer) -> None:
-    """What an operator does."""
+    """Request a membership change or leadership transfer, as an operator would."""
     leader = world.leader(group)
     if leader is None:
         return
     machine = world.machines[leader.node]
 
-    def ask() -> None:
+    def request() -> None:
         now_ns = machine.now_ns()
         leader.change(change, lambda answer: None, now_ns, until_ns=now_ns + 1000 * MS)
 
-    machine.do(ask)
+    machine.do(request)
 
 
 def transfer(world: World) -> None:
@@ -137,7 +137,7 @@ def transfer(world: World) -> None:
 
 
 def add(world: World) -> None:
-    """A new computer asks to be taken in: it learns, and then votes."""
+    """Start a new machine that joins as a learner and then becomes a voter."""
     present = [machine for machine in world.machines.values() if not machine.is_gone]
     if len(present) < MACHINES_MAX:
         number = max(world.machines) + 1
@@ -146,7 +146,7 @@ def add(world: World) -> None:
 
 
 def remove(world: World) -> None:
-    """One that lost what it had promised must go; another one may."""
+    """Remove a member that lost acknowledged state, or else a surplus member."""
     for group, laws in world.laws.items():
         members = laws.members or world.groups[group]
         lost = [number for number in members.voters if world.machines[number].lost]
@@ -161,43 +161,43 @@ def without(members: Members, node: NodeId) -> Members:
     return msgspec.structs.replace(
         members,
         outgoing=(),
-        voters=tuple(one for one in members.voters if one != node),
-        learners=tuple(one for one in members.learners if one != node),
-        witnesses=tuple(one for one in members.witnesses if one != node),
+        voters=tuple(member for member in members.voters if member != node),
+        learners=tuple(member for member in members.learners if member != node),
+        witnesses=tuple(member for member in members.witnesses if member != node),
     )
 
 
 def switch_off_removed(world: World) -> None:
-    """Once it is decided everywhere that it is no member, it is switched off, soon or late."""
+    """Switch off machines whose removal is committed in all groups."""
     for machine in world.machines.values():
-        known = [laws.members for laws in world.laws.values()]
+        memberships = [laws.members for laws in world.laws.values()]
         if machine.is_leaving and all(
-            members is not None and machine.number not in quorum.everybody(members) for members in known
+            members is not None and machine.number not in quorum.everybody(members) for members in memberships
         ):
             machine.is_gone = True
             machine.kill()
 
 
 def rot(world: World) -> None:
-    """One bit of one disk turns, below something that was synced later. One machine of a run only."""
+    """Flip one bit before the last synced write. Only one machine per run is affected."""
     machine = world.machines[min(world.machines)]
     if machine.was_spoiled or world.options.witnesses:  # a witness has nothing to refetch
         return
     machine.crash()
     logs = sorted(path for path in machine.disk.entries if path.suffix == ".log")
-    places = [
+    positions = [
         (path, at) for path in logs for at in range(64, last_write(machine, path, is_tail=path == logs[-1]))
     ]
-    if places:
+    if positions:
         machine.was_spoiled = True
-        path, at = world.chance.choice(places)
+        path, at = world.chance.choice(positions)
         inode = machine.disk.entries[path]
         inode.content[at] ^= 1 << world.chance.randrange(8)
         inode.durable = bytes(inode.content)
 
 
 def last_write(machine: Machine, path: Path, *, is_tail: bool) -> int:
-    """Where it began: what stands there may be torn, and nobody could tell that from rot."""
+    """Return the offset of the last write. Corruption after it is indistinguishable from a torn write."""
     file = machine.disk.open_read(path)
     if not is_tail:
         return file.size()
@@ -231,4 +231,4 @@ FAULTS: dict[Callable[[World], None], int] = {
     switch_off_removed: 3,
     rot: 1,
 }
-"""How often each comes, beside the others."""
+"""Relative frequency of each fault."""

@@ -51,7 +51,7 @@ TESTS: Final = (  # in one process and without waiting
 )
 LEFT_OUT: Final = (  # they have mutants of their own, or start processes
     "tests/cluster/consensus/test_schedules_notice.py",
-    "tests/cluster/consensus/test_pbft_stories.py::test_a_wrong_decision_is_noticed",
+    "tests/cluster/consensus/test_pbft_stories.py::test_mutant_is_detected",
     "tests/simulation/test_mutants.py::test_a_wrong_decision_is_noticed",
     "tests/simulation/test_mutants_of_paxos_and_zab.py",
     "tests/simulation/test_whole_members.py::test_one_seed_decides_everything",

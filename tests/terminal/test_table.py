@@ -324,8 +324,7 @@ def test_terminal_without_unicode_gets_ascii_glyphs() -> None:
         (size, 5 * 10**12, "5.0 TB"),
     ],
 )
-# parametrized
-def test_human_readable_numbers(function, argument, text) -> None:  # type: ignore[no-untyped-def]
+def test_human_readable_numbers(function, argument, text) -> None:  # type: ignore[no-untyped-def]  # parametrized
     assert function(argument) == text
 
 

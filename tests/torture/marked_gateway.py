@@ -55,8 +55,7 @@ def main() -> None:
     note_commits(marks)
     note_acknowledgements(marks)
     store.RealFileSystem = partial(as_filesystem, marks)  # type: ignore[misc,assignment]  # patched
-    # as above
-    store.JournalSettings = partial(JournalSettings, segment_bytes=int(segment_bytes))  # type: ignore[misc,assignment]
+    store.JournalSettings = partial(JournalSettings, segment_bytes=int(segment_bytes))  # type: ignore[misc,assignment]  # as above
     sys.argv = ["gateway", *args]
     cli.main()
 

@@ -219,8 +219,7 @@ class CountingPlc(Plc):
         if pdu[:3] == b"\x03\x00\x00":
             self.counts[unit] += 1
             if self.is_keeping:
-                # virtual
-                self.scans_ns.append(asyncio.get_running_loop().now_ns)  # type: ignore[attr-defined]
+                self.scans_ns.append(asyncio.get_running_loop().now_ns)  # type: ignore[attr-defined]  # virtual
             count = self.counts[unit]
             self.registers[unit] |= {0: count >> 16, 1: count & 0xFFFF, 2: 2 * count % 65536}
         return super().respond(unit, pdu)

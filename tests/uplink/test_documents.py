@@ -37,10 +37,8 @@ def test_brief_unavailability_is_not_logged_and_a_long_one_is_logged_once(
             retain=False,
             live_first=False,
         )
-        # as here
-        writer = DocumentsWriter("docs", SimpleNamespace(accept_document=accept))  # type: ignore[arg-type]
-        # as here
-        writer.connect(SimpleNamespace(lanes=[[outbox]], routes=lambda _stream, _layout: (route,)))  # type: ignore[arg-type]
+        writer = DocumentsWriter("docs", SimpleNamespace(accept_document=accept))  # type: ignore[arg-type]  # as here
+        writer.connect(SimpleNamespace(lanes=[[outbox]], routes=lambda _stream, _layout: (route,)))  # type: ignore[arg-type]  # as here
         task = asyncio.ensure_future(writer.run())
         await stored.wait()
         await asyncio.sleep(0.1)

@@ -42,14 +42,12 @@ class _System(SystemLoader):
         super().__init__(root, strict=False)
 
     def _load_messages(self, package_list: Any) -> list[Any]:
-        # cantools is untyped
-        messages = super()._load_messages(package_list)  # type: ignore[no-untyped-call]
+        messages = super()._load_messages(package_list)  # type: ignore[no-untyped-call]  # cantools is untyped
         return [message for message in messages if message is not None]
 
     def _load_message(self, bus_name: Any, can_frame_triggering: Any) -> Any:
         try:
-            # as above
-            return super()._load_message(bus_name, can_frame_triggering)  # type: ignore[no-untyped-call]
+            return super()._load_message(bus_name, can_frame_triggering)  # type: ignore[no-untyped-call]  # as above
         except Exception as error:  # noqa: BLE001 - cantools can raise any exception
             frame = self._text(can_frame_triggering, "FRAME-REF").rpartition("/")[2]
             name = frame or self._text(can_frame_triggering, "SHORT-NAME") or "?"

@@ -244,7 +244,8 @@ class SecureMasterSession(KeyedMasterSession):
         if error.reason == Refusal.NO_AGGRESSIVE_MODE:
             self._sealing.is_wanted = False
         if (
-            not without_mac or in_flight is None or in_flight.is_begun or fragment.sequence != in_flight.expected
+            not without_mac or in_flight is None or in_flight.is_begun
+            or fragment.sequence != in_flight.expected
             or in_flight.repeats < in_flight.request.repeats
             or not (in_flight.request.repeats or in_flight.request.function in _HARMLESS_TWICE)
         ):  # fmt: skip

@@ -86,18 +86,18 @@ def _product(tokens: list[str], at: int) -> tuple[Unit, int]:
     """
     product, sign = Unit(Fraction(1)), 1
     while at < len(tokens) and tokens[at] != ")":
-        token = tokens[at]
+        lexeme = tokens[at]
         at += 1
-        if token in "./":
-            sign = -1 if token == "/" else 1
+        if lexeme in "./":
+            sign = -1 if lexeme == "/" else 1
             continue
-        if token == "(":
+        if lexeme == "(":
             inner, at = _product(tokens, at)
             if at == len(tokens):
                 raise ExpressionError(f"missing ) in {''.join(tokens)!r}")
             at += 1
         else:
-            inner = _atom(token)
+            inner = _atom(lexeme)
         product = _times(product, inner, sign)
     return product, at
 

@@ -51,7 +51,8 @@ def _addresses(entry: Entry) -> Iterator[str]:
     if resource.get("resourceType") == "Patient" and isinstance(resource.get("identifier"), list):
         for identifier in resource["identifier"]:
             if isinstance(identifier, dict) and identifier.get("value"):
-                yield f"Patient?{token_query('identifier', str(identifier.get('system')), str(identifier['value']))}"
+                query = token_query("identifier", str(identifier.get("system")), str(identifier["value"]))
+                yield f"Patient?{query}"
     for subject in (resource.get("subject"), resource.get("patient")):
         if isinstance(subject, dict) and str(subject.get("reference")).startswith("Patient"):
             yield str(subject["reference"])

@@ -356,5 +356,5 @@ def _is_lost(quality: int | tuple[int, ...]) -> bool:
     if isinstance(quality, int):
         return bool(quality & q.COMM_LOST)
     return bool(quality and quality[0] & q.COMM_LOST) and all(
-        [each_quality & q.COMM_LOST for each_quality in quality]
-    )  # noqa: C419 - a list is quicker
+        [each_quality & q.COMM_LOST for each_quality in quality]  # noqa: C419 - a list is faster
+    )

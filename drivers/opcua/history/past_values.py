@@ -28,8 +28,7 @@ async def page_of(history: PastValues, query: Question) -> Page:
         cancel = history.ask(
             query,
             done=future.set_result,
-            # bound to this try
-            failed=lambda _code, reason, answer=future: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]
+            failed=lambda _code, reason, answer=future: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]  # bound to this try
         )
         if cancel is None:
             await asyncio.sleep(BUSY_WAIT_S)

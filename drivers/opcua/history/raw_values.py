@@ -91,8 +91,7 @@ async def _forwards(
         chunk = rest.ready
         if chunk is None:
             page = await past.page(rest.from_ns, rest.to_ns, limit=max(limit, READ_AHEAD), after=rest.after)
-            # without `every` there are no buckets
-            chunk = Chunk(past.values(page.rows), page.after)  # type: ignore[arg-type]
+            chunk = Chunk(past.values(page.rows), page.after)  # type: ignore[arg-type]  # without `every` there are no buckets
         selected = chunk.values[rest.skip : rest.skip + limit - len(values)]
         values += selected
         rest = rest._replace(skip=rest.skip + len(selected), ready=chunk)

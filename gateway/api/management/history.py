@@ -121,8 +121,7 @@ class HistoryResource:
             from_=begin_ms,
             to=end_ms,
             step=step,
-            # with `every` all are buckets
-            series=[_series(name, page.rows, begin_ms, step, steps) for name in names],  # type: ignore[arg-type]
+            series=[_series(name, page.rows, begin_ms, step, steps) for name in names],  # type: ignore[arg-type]  # with `every` all are buckets
         )
         return answer(columns)
 

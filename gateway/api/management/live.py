@@ -155,11 +155,9 @@ def _plain(values: Sequence[Value], quality: int | list[int]) -> list[PlainValue
     if not isinstance(quality, list):
         if is_bad(quality):
             return [None] * len(values)
-        # narrowed by type()
-        return [value if type(value) in _PLAIN else _told(value) for value in values]  # type: ignore[misc]
+        return [value if type(value) in _PLAIN else _told(value) for value in values]  # type: ignore[misc]  # narrowed by type()
     return [
-        # as above
-        None if value_quality & BAD else value if type(value) in _PLAIN else _told(value)  # type: ignore[misc]
+        None if value_quality & BAD else value if type(value) in _PLAIN else _told(value)  # type: ignore[misc]  # as above
         for value, value_quality in zip(values, quality, strict=True)
     ]
 

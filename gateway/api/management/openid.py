@@ -115,8 +115,7 @@ class OpenId:
         from joserfc.errors import JoseError
         from joserfc.jwk import KeySet
 
-        # checked there
-        keys = KeySet.import_key_set(self._ask("GET", str(provider["jwks_uri"])))  # type: ignore[arg-type]
+        keys = KeySet.import_key_set(self._ask("GET", str(provider["jwks_uri"])))  # type: ignore[arg-type]  # checked there
         registry = jwt.JWTClaimsRegistry(
             now=self._clock.wall_ns() // 1_000_000_000,
             leeway=LEEWAY_S,

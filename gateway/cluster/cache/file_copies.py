@@ -58,8 +58,7 @@ class FileCopies:
         """
         self.sieve.bytes_max = max(0, self._bytes_max())
         for digest in self.sieve.make_room():
-            # mypy does not infer it
-            await self.worker.run(lambda digest=digest: self.contents.remove(digest.decode()))  # type: ignore[misc]
+            await self.worker.run(lambda digest=digest: self.contents.remove(digest.decode()))  # type: ignore[misc]  # mypy does not infer it
 
     def hold(self, reference: FileReference) -> None:
         """Protect a file from eviction, because its key is pinned or it has not been uploaded yet."""

@@ -34,8 +34,10 @@ def show(state: Path | None) -> list[str]:
     )
     lines = [
         f"{view.name}: {leader_text} (term {view.term}), {fail}",
-        f"{view.keys} keys at revision {view.revision}; {view.applied} of {view.committed} entries "
-        "applied here",
+        (
+            f"{view.keys} keys at revision {view.revision}; {view.applied} of {view.committed} entries "
+            "applied here"
+        ),
         *([f"this member: {view.reason}"] if view.reason else []),
         "",
     ]

@@ -140,9 +140,8 @@ class Query:
         columns = ", ".join(column.sql for column in self._columns)
         order = ", ".join(f"{column.sql}{' DESC' * column.descending}" for column in self._columns)
         sql = (
-            # ours
-            f"SELECT e.value, e.created, e.revision, e.lease, e.details, {columns} FROM entries AS "
-            f"e{joins}"  # noqa: S608
+            "SELECT e.value, e.created, e.revision, e.lease, e.details,"  # noqa: S608 - no user input
+            f" {columns} FROM entries AS e{joins}"
             f" WHERE e.is_old=0 AND {self._where} ORDER BY {order}"
         )
         return sql, [*self._joined, *self._values]

@@ -26,8 +26,7 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     if which is None:
         from gateway.features.demo.run import demo as run_demo
     else:
-        # called alike
-        from gateway.features.demo.whole_plant.run import whole_plant as run_demo  # type: ignore[assignment]
+        from gateway.features.demo.whole_plant.run import whole_plant as run_demo  # type: ignore[assignment]  # called alike
 
     kind = None if broker is None else BrokerKind(broker)
     raise SystemExit(run_demo(None if duration is None else parse_duration_ns(duration) / 1e9, broker=kind))

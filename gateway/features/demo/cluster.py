@@ -373,8 +373,7 @@ class _Screen:
         if self._live is None:
             return self._tell
         self._live.start()
-        # see above
-        return lambda picture, _events: self._live.update(picture, refresh=True)  # type: ignore[union-attr]
+        return lambda picture, _events: self._live.update(picture, refresh=True)  # type: ignore[union-attr]  # see above
 
     def __exit__(self, *_: object) -> None:
         if self._live is not None:

@@ -448,14 +448,15 @@ class SyncService(FlowService[SyncPlan]):
             ),
             (
                 "gateway_shadow_unusable_messages_total",
-                "Shadow messages that were ignored, for example because they are not JSON or have a "
-                "newer format.",
+                (
+                    "Shadow messages that were ignored, for example because they are not JSON or have a "
+                    "newer format."
+                ),
                 "counter",
                 counts.unusable_messages_total,
             ),
         ):
-            # see above
-            yield Family(name=name, help=text, kind=kind, samples=(Sample(value),))  # type: ignore[arg-type]
+            yield Family(name=name, help=text, kind=kind, samples=(Sample(value),))  # type: ignore[arg-type]  # see above
 
 
 def _key(shadow_topic: ShadowTopic) -> str:

@@ -19,7 +19,7 @@ reporting:
   drift in credentials/: {status: todo, why: "these files are not compared"}
 
 fetching:
-  goes on after cuts and a kill: {status: done, proof: [tests/fleet/agent/test_agent_process.py::test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill]}
+  goes on after cuts and a kill: {status: done, proof: [tests/fleet/agent/test_agent_process.py::test_download_resumes_after_disconnects_and_a_kill]}
   limits of size, speed and room; trickling; wrong dates; proxies: {status: done, proof: [tests/fleet/agent/test_fetching.py]}
   HTTP/1.1 and HTTP/2 from nginx, HTTP/3 from Caddy: {status: done, proof: [tests/fleet/agent/test_web_servers.py]}
   HTTP/2 and HTTP/3 in the Debian package: {status: exempt, why: "only where the package is built with the extra http3, see docs/development/appliance.md"}

@@ -6,17 +6,17 @@ stack: {status: done, how: "own, on python-zstandard; see docs/development/fleet
 packing:
   whole files by hash, and patches for changed ones: {status: done, proof: [tests/fleet/content/test_packing.py]}
   large files in chunks, with bounded memory: {status: done, proof: [tests/fleet/content/test_packing.py::test_a_file_larger_than_a_base_is_patched_chunk_by_chunk]}
-  versions share unchanged pieces: {status: done, proof: [tests/fleet/content/test_packing.py::test_versions_share_the_pieces_of_what_did_not_change]}
-  a damaged older file comes whole: {status: done, proof: [tests/fleet/content/test_packing.py::test_a_damaged_file_of_the_older_tree_comes_whole_and_only_that]}
+  versions share unchanged pieces: {status: done, proof: [tests/fleet/content/test_packing.py::test_versions_share_the_pieces_of_unchanged_files]}
+  a damaged older file comes whole: {status: done, proof: [tests/fleet/content/test_packing.py::test_only_the_corrupt_file_of_the_old_tree_is_downloaded_in_full]}
   trees that write elsewhere, altered pieces and endless output are refused: {status: done, proof: [tests/fleet/content/test_refusals.py]}
   chunks cut by their content: {status: exempt, why: "they saved 2 % in the trial; a patch finds moved bytes within 4 MiB of a chunk"}
   empty folders, owners, times, and modes other than executable: {status: exempt, why: "nothing that is sent needs them"}
   a chain of deltas over several versions: {status: todo, why: "a gateway without a delta for its tree fetches each bundle of the whole that has a file it lacks"}
 
 store:
-  hard links, writable by the owner alone: {status: done, proof: [tests/fleet/content/test_store.py::test_releases_share_equal_files_and_only_the_owner_writes_whatever_the_umask]}
-  an interrupted write is mended by the next try: {status: done, proof: [tests/fleet/content/test_store.py::test_an_end_at_any_step_is_mended_by_the_next_try]}
-  a full disk changes nothing: {status: done, proof: [tests/fleet/content/test_store.py::test_a_real_disk_that_is_full_changes_nothing_and_the_estimate_is_enough]}
-  what the disk keeps wrongly is noticed: {status: done, proof: [tests/fleet/content/test_store.py::test_what_a_real_disk_keeps_wrongly_is_noticed_although_the_cache_has_it_right]}
-  unused files go: {status: done, proof: [tests/fleet/content/test_store.py::test_unused_files_go_and_those_to_keep_never]}
+  hard links, writable by the owner alone: {status: done, proof: [tests/fleet/content/test_store.py::test_releases_share_files_that_only_the_owner_can_write_with_any_umask]}
+  an interrupted write is mended by the next try: {status: done, proof: [tests/fleet/content/test_store.py::test_crash_at_any_step_is_repaired_by_the_next_attempt]}
+  a full disk changes nothing: {status: done, proof: [tests/fleet/content/test_store.py::test_full_real_disk_changes_nothing_and_the_space_estimate_suffices]}
+  what the disk keeps wrongly is noticed: {status: done, proof: [tests/fleet/content/test_store.py::test_corruption_on_a_real_disk_is_detected_despite_the_page_cache]}
+  unused files go: {status: done, proof: [tests/fleet/content/test_store.py::test_collect_removes_unused_files_and_never_retained_ones]}
   reading past the disk's own cache, and past pages that a process has mapped: {status: todo, why: "only the kernel's unmapped pages are dropped"}

@@ -6,9 +6,9 @@ stack: {status: done, how: "own steps over one record, see docs/development/flee
 before the switch:
   bad input is refused by name: {status: done, proof: [tests/fleet/installer/test_refusals.py]}
   windows and summer time: {status: done, proof: [tests/fleet/installer/test_fleet_schedule.py]}
-  moves to another group: {status: done, proof: ["tests/fleet/installer/test_refusals.py::test_an_older_rollout_is_refused"]}
-  root follows no link of the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_works"]}
-  members of a real cluster: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_a_member"]}
+  moves to another group: {status: done, proof: ["tests/fleet/installer/test_refusals.py::test_older_rollout_is_rejected_unless_it_belongs_to_a_new_group"]}
+  root follows no link of the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_accesses_the_gateways_folders_as_the_gateway_user"]}
+  members of a real cluster: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_cluster_member_updates_only_while_the_others_are_online"]}
   a disk without room for the installer's record: {status: todo, why: "nothing is changed, but only the installer's log says why"}
 
 trial:

@@ -20,7 +20,7 @@ _STAGE: Final = re.compile(r"[1-9][0-9]{0,5}|[1-9][0-9]?%|all")
 def parse_stages(text: str) -> tuple[str, ...]:
     """Parse stages such as `5,10%,all`, appending a final `all` if it is missing. Raises `ValueError`."""
     tokens = re.split(r"[,;\s]+", re.sub(r"\s+%", "%", text.lower()).strip(",; \t"))
-    stages = ["all" if token == "100%" else token for token in tokens]
+    stages = ["all" if stage == "100%" else stage for stage in tokens]
     if stages[-1] != "all":
         stages.append("all")
     if len(stages) > STAGES_MAX or not all(map(_STAGE.fullmatch, stages)):

@@ -5,8 +5,8 @@ stack: {status: done, how: "own HTTP on OpenSSL; python-spake2; grpcio; see docs
 
 serving:
   ranges and entity tags, also with curl: {status: done, proof: [tests/fleet/server/test_https.py::test_ranges, tests/fleet/server/test_https.py::test_curl_fetches_resumes_and_checks_in]}
-  only three folders, only to members: {status: done, proof: [tests/fleet/server/test_https.py::test_nothing_else_of_the_folder_is_served, tests/fleet/server/test_https.py::test_only_members_get_files_unless_the_settings_say_so]}
-  slow and numerous peers: {status: done, proof: [tests/fleet/server/test_https.py::test_slow_peers_hold_nobody_up_and_are_ended, tests/fleet/server/test_https.py::test_whoever_has_the_most_connections_makes_room]}
+  only three folders, only to members: {status: done, proof: [tests/fleet/server/test_https.py::test_other_files_in_the_repository_folder_are_not_served, tests/fleet/server/test_https.py::test_only_members_get_files_unless_public_access_is_enabled]}
+  slow and numerous peers: {status: done, proof: [tests/fleet/server/test_https.py::test_slow_peers_block_no_one_and_time_out, tests/fleet/server/test_https.py::test_peer_with_the_most_connections_is_evicted_first]}
   new, older and half copied publications: {status: done, proof: [tests/fleet/server/test_server_process.py]}
   HTTP/2 and HTTP/3: {status: exempt, why: "a gateway fetches one file after the other; plain web servers have them"}
   Last-Modified, and several ranges in one request: {status: exempt, why: "two publications may fall into one second; agents ask for one range"}
@@ -16,11 +16,11 @@ serving:
   metrics of the server: {status: todo, why: "not written yet; health and gateway fleet status show its troubles"}
 
 pairing:
-  one guess for each code: {status: done, proof: [tests/fleet/server/test_pairing.py::test_a_wrong_code_has_one_guess_and_both_ends_say_so, tests/fleet/server/test_pairing.py::test_who_overheard_the_public_part_has_one_guess]}
-  a man in the middle: {status: done, proof: [tests/fleet/server/test_pairing.py::test_a_man_in_the_middle_is_noticed_though_he_changes_nothing, tests/fleet/server/test_pairing.py::test_even_with_the_servers_certificate_he_can_change_nothing]}
-  strangers keep nobody from pairing: {status: done, proof: [tests/fleet/server/test_pairing.py::test_strangers_who_wait_keep_nobody_from_pairing]}
+  one guess for each code: {status: done, proof: [tests/fleet/server/test_pairing.py::test_wrong_code_gets_one_guess_and_both_sides_report_it, tests/fleet/server/test_pairing.py::test_eavesdropper_with_the_public_part_gets_one_guess]}
+  a man in the middle: {status: done, proof: [tests/fleet/server/test_pairing.py::test_passive_man_in_the_middle_is_detected, tests/fleet/server/test_pairing.py::test_man_in_the_middle_with_the_server_certificate_cannot_alter_messages]}
+  strangers keep nobody from pairing: {status: done, proof: [tests/fleet/server/test_pairing.py::test_pending_unknown_peers_do_not_block_pairing]}
   codes as people type them: {status: done, proof: [tests/fleet/server/test_pairing_code.py]}
-  a name is not taken over silently: {status: done, proof: [tests/fleet/server/test_pairing.py::test_a_name_is_taken_over_only_when_a_person_says_so]}
+  a name is not taken over silently: {status: done, proof: [tests/fleet/server/test_pairing.py::test_existing_name_is_reused_only_with_replace]}
   joining by stick or web server, and leaving: {status: done, proof: [tests/fleet/server/test_joining.py]}
   through a proxy: {status: done, proof: [tests/fleet/server/test_joining.py::test_pairing_and_renewal_go_through_the_gateways_proxy]}
   a changed encryption key needs an administrator: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_changed_encryption_key_needs_an_administrator]}
@@ -38,8 +38,8 @@ enrolment tokens:
   the manual's task run by Ansible: {status: todo, why: "the command and its output are tested, Ansible itself is not run"}
 
 certificates:
-  renewed in time, after their end, and with wrong clocks: {status: done, proof: [tests/fleet/server/test_https.py::test_the_server_says_when_a_certificate_is_due, tests/fleet/server/test_https.py::test_a_certificate_that_has_ended_gets_a_new_one_and_nothing_else, tests/fleet/server/test_https.py::test_a_gateway_takes_its_server_whatever_its_own_clock_says]}
-  shut out at once: {status: done, proof: [tests/fleet/server/test_https.py::test_a_gateway_is_shut_out_in_the_middle_of_a_file]}
+  renewed in time, after their end, and with wrong clocks: {status: done, proof: [tests/fleet/server/test_https.py::test_server_signals_when_a_certificate_is_due_for_renewal, tests/fleet/server/test_https.py::test_expired_certificate_can_only_be_renewed, tests/fleet/server/test_https.py::test_gateway_accepts_its_server_regardless_of_its_own_clock]}
+  shut out at once: {status: done, proof: [tests/fleet/server/test_https.py::test_blocking_a_gateway_aborts_its_download]}
   a new key for a gateway or for the authority: {status: todo, why: "only by leaving and pairing again"}
 
 cluster:
@@ -49,7 +49,7 @@ cluster:
   the authority's key hidden from clients of the cluster: {status: todo, why: "the store has no rights for them; only applications are kept out"}
 
 notifications:
-  gRPC stream, also with grpcurl: {status: done, proof: [tests/fleet/server/test_notifications.py::test_the_stream_tells_of_news_until_the_gateway_is_shut_out, tests/fleet/server/test_notifications.py::test_grpcurl_reads_the_stream_with_a_certificate_and_not_without]}
-  signed webhooks: {status: done, proof: [tests/fleet/server/test_notifications.py::test_a_webhook_hears_of_news_and_of_a_stop_as_standard_webhooks_verifies]}
+  gRPC stream, also with grpcurl: {status: done, proof: [tests/fleet/server/test_notifications.py::test_stream_notifies_until_the_gateway_is_blocked, tests/fleet/server/test_notifications.py::test_grpcurl_reads_the_stream_with_a_certificate_and_not_without]}
+  signed webhooks: {status: done, proof: [tests/fleet/server/test_notifications.py::test_webhook_gets_publication_and_stop_signed_per_standard_webhooks]}
   webhooks that outlast a restart: {status: todo, why: "they wait in memory; the audit has each event"}
   the stream with a wrong clock or through a proxy: {status: exempt, why: "grpcio always checks dates; the gateway asks at its usual times"}

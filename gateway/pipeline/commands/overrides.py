@@ -189,8 +189,7 @@ class ManualOverrides(Part):
         new = Intervention(
             tag=request.tag,
             kind=kind,
-            # `_value` never returns bytes
-            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]
+            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]  # `_value` never returns bytes
             by=request.by,
             why=request.why,
             since_ns=now_ns,

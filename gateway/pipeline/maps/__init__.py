@@ -1,4 +1,4 @@
 """Runs the test cases of device maps, document maps and sites.
 
-Start with `device_cases`.
+Start with `trial`.
 """

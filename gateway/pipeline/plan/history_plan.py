@@ -53,6 +53,8 @@ def history_lines(compiled: Compiled) -> list[str]:
     )
     return [
         f"history: {coverage}, {retention}",
-        f"         {cost.published} recorded by publish "
-        f"rules, {history_only_text if cost.own else 'none for history only'}",
+        (
+            f"         {cost.published} recorded by publish "
+            f"rules, {history_only_text if cost.own else 'none for history only'}"
+        ),
     ]

@@ -52,8 +52,7 @@ def _running(path: Path, state: Path) -> RunningSite | None:
     except ConfigErrors:
         return None
     links = {
-        # no driver is created
-        name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]
+        name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]  # no driver is created
         for name, parts in compiled.links.items()
     }
     return RunningSite(compiled=compiled, site=site, links=links, layouts=compiled.own_layouts)

@@ -158,8 +158,7 @@ class Status:
             health=_health_of(report),
             components=tuple([_shown(verdict, self.model.sampled_ns, now_ns) for verdict in report.verdicts]),
             services=others or msgspec.UNSET,
-            # each part fills its own field
-            **{name: part_status for name, part_status in statuses.items() if name in _FIELDS},  # type: ignore[arg-type]
+            **{name: part_status for name, part_status in statuses.items() if name in _FIELDS},  # type: ignore[arg-type]  # each part fills its own field
         )
 
     def points(self, since: int) -> Callable[[], api.Points]:

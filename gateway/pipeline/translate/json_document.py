@@ -103,8 +103,7 @@ class JsonDocuments:
                 value = _follow(part.root, steps)
             if isinstance(value, dict | list):
                 raise ValueError(f"{path}: expected a value, not an object or a list")
-            # any JSON value other than an object or list is a Leaf
-            return value  # type: ignore[no-any-return]
+            return value  # type: ignore[no-any-return]  # any JSON value other than an object or list is a Leaf
 
         return find
 

@@ -42,8 +42,7 @@ def is_served(channel: grpc.Channel) -> bool:
     try:
         StorageServiceStub(channel).List(m.ListRequest(), timeout=patience(10))
     except grpc.RpcError as error:
-        # every call has one
-        return error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]
+        return error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]  # every call has one
     return True
 
 

@@ -1,4 +1,4 @@
-"""Points that a full read leaves out: not in class 0, not there any more, or only half told."""
+"""Points that an integrity poll omits: not in class 0, removed, or lost in a partial response."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PLAIN = SITE % ("", "")
 
 
 class Module(Outstation):
-    """Its analog inputs are on a module: in class 0 or not, there or not."""
+    """An outstation whose analog inputs are on a module that can be removed or excluded from class 0."""
 
     def __init__(self, *, points: int = 8, **settings: object) -> None:
         super().__init__(**settings)
@@ -32,7 +32,7 @@ class Module(Outstation):
         self.plant.points[30][1][2:4] = [5.0, 6.0]
         self.in_class_0 = True
         self.is_there = True
-        self.named: list[tuple[int, ...]] = []  # analog inputs that were asked for by name
+        self.named: list[tuple[int, ...]] = []  # analog inputs that were requested by index
         self._read = self.plant.read
         self.plant.read = self.read  # type: ignore[method-assign]  # for these tests
 
@@ -41,10 +41,10 @@ class Module(Outstation):
             self.named.append(tuple(indexes))
         if group == 30 and not self.is_there:
             return Indications.PARAMETER_ERROR
-        found = self._read(group, variation, indexes)
-        if group == 60 and not isinstance(found, Indications) and not (self.in_class_0 and self.is_there):
-            return [one for one in found if one.group != 30]
-        return found
+        objects = self._read(group, variation, indexes)
+        if group == 60 and not isinstance(objects, Indications) and not (self.in_class_0 and self.is_there):
+            return [header for header in objects if header.group != 30]
+        return objects
 
 
 def station_of(rig: Rig) -> Module:
@@ -52,7 +52,7 @@ def station_of(rig: Rig) -> Module:
     return rig.station
 
 
-def test_a_point_outside_class_0_is_read_by_name() -> None:
+def test_point_outside_class_0_is_read_by_index() -> None:
     async def script(rig: Rig) -> None:
         station_of(rig).in_class_0 = False
         await asyncio.sleep(1)
@@ -63,7 +63,7 @@ def test_a_point_outside_class_0_is_read_by_name() -> None:
     driven(PLAIN, script, far=lambda: Far(Module()))
 
 
-def test_a_point_that_is_gone_is_bad_and_named_once_and_good_when_it_is_back(
+def test_missing_point_is_bad_and_logged_once_and_recovers(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -81,12 +81,14 @@ def test_a_point_that_is_gone_is_bad_and_named_once_and_good_when_it_is_back(
 
     with caplog.at_level(logging.INFO, "drivers.dnp3"):
         driven(PLAIN, script, far=lambda: Far(Module()))
-    (line,) = [one for one in caplog.records if "does not have" in one.message]
+    (line,) = [record for record in caplog.records if "does not have" in record.message]
     assert line.points == "ai:2-3"  # type: ignore[attr-defined]  # a fact of the line
-    assert [one.points for one in caplog.records if "points again" in one.message] == ["ai:2-3"]  # type: ignore[attr-defined]  # as above
+    assert [record.points for record in caplog.records if "points are available again" in record.message] == [
+        "ai:2-3"
+    ]  # type: ignore[attr-defined]  # as above
 
 
-def test_one_of_two_points_is_there_although_both_are_refused_together() -> None:
+def test_points_rejected_together_are_retried_separately() -> None:
     class Strict(Module):
         def read(
             self, group: int, variation: int, indexes: Sequence[int] | None
@@ -95,8 +97,8 @@ def test_one_of_two_points_is_there_although_both_are_refused_together() -> None
                 return Indications.PARAMETER_ERROR
             if group == 1 and indexes is not None:
                 return Indications.PARAMETER_ERROR
-            found = super().read(group, variation, indexes)
-            return [] if group == 60 else found
+            objects = super().read(group, variation, indexes)
+            return [] if group == 60 else objects
 
         @property
         def asked_together(self) -> bool:
@@ -112,7 +114,7 @@ def test_one_of_two_points_is_there_although_both_are_refused_together() -> None
     driven(PLAIN, script, far=lambda: Far(Strict()))
 
 
-def test_a_range_that_is_read_in_a_period_and_left_out_later_is_bad() -> None:
+def test_polled_range_turns_bad_when_omitted_later() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(12)
         assert rig.shown.points["rtu/level"] == (5.0, "good")
@@ -124,20 +126,20 @@ def test_a_range_that_is_read_in_a_period_and_left_out_later_is_bad() -> None:
 
 
 @pytest.mark.parametrize("silence_s", [600, 4], ids=["for good", "each time again"])
-def test_who_falls_silent_in_the_middle_of_an_answer_is_bad_as_a_whole_and_misses_no_point(
+def test_silence_in_mid_response_marks_all_points_comm_lost(
     silence_s: float,
 ) -> None:
     async def script(rig: Rig) -> None:
         station, loop = station_of(rig), asyncio.get_running_loop()
         await asyncio.sleep(1)
         assert rig.shown.points["rtu/level"] == (5.0, "good")
-        read, whole = station.plant.read, []
+        read, integrity_polls = station.plant.read, []
 
         def interrupted(
             group: int, variation: int, indexes: Sequence[int] | None
         ) -> list[Objects] | Indications:
-            if group == 60:  # the first fragment is on its way, the next ones wait for a CONFIRM
-                whole.append(loop.time())
+            if group == 60:  # the first fragment is in flight; the next ones wait for a CONFIRM
+                integrity_polls.append(loop.time())
                 loop.call_later(0.0005, setattr, rig.far, "is_deaf", True)
                 loop.call_later(silence_s, setattr, rig.far, "is_deaf", False)
             return read(group, variation, indexes)
@@ -145,8 +147,8 @@ def test_who_falls_silent_in_the_middle_of_an_answer_is_bad_as_a_whole_and_misse
         station.plant.read = interrupted  # type: ignore[method-assign]  # for this test
         station.session.restart()
         rig.shown.history.clear()
-        await asyncio.sleep(20)  # three time-outs, and up to a poll before the restart is heard of
-        assert len(whole) >= (1 if silence_s > 5 else 3)
+        await asyncio.sleep(20)  # three timeouts, plus up to one poll until the restart is detected
+        assert len(integrity_polls) >= (1 if silence_s > 5 else 3)
         lost = [tag for tag, _value, text in rig.shown.history if text == "bad/comm-lost"]
         assert sorted(lost) == ["alarm", "flow", "level"], "all of them together"
         assert {text for _tag, _value, text in rig.shown.history} <= {"good", "bad/comm-lost"}
@@ -166,7 +168,7 @@ LEVEL = "1e 05 00 02 02 01 00 00 a0 40"  # 5.0
     ],
     ids=["full buffers", "decimal digits", "whole numbers", "private ones", "an application", "with a size"],
 )  # fmt: skip
-def test_what_stands_behind_objects_that_mean_nothing_here_is_read(other: str) -> None:
+def test_values_after_ignored_objects_are_read(other: str) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         say(rig, Fragment(Function.UNSOLICITED_RESPONSE, 3, bytes.fromhex(other + LEVEL), unsolicited=True))
@@ -178,21 +180,21 @@ def test_what_stands_behind_objects_that_mean_nothing_here_is_read(other: str) -
 
 
 @pytest.mark.parametrize("is_named", [True, False], ids=["read by name", "told by nobody"])
-def test_what_stands_behind_an_object_of_unknown_size_is_read_by_name(
+def test_points_after_object_of_unknown_size_are_read_by_index(
     is_named: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     class Private(Module):
-        """Class 0 begins with an object that nobody knows."""
+        """An outstation whose class 0 response starts with an unknown object."""
 
         def __init__(self) -> None:
             super().__init__()
-            answer = self.session.to_send
+            to_send = self.session.to_send
             self.session.to_send = (
                 lambda now_ns: [  # type: ignore[method-assign]  # for this test
-                    one[:4] + b"\xc8\x01\x00\x00\x00\x07" + one[4:]
-                    if self.is_spoilt and one[4:5] == b"\x01"
-                    else one
-                    for one in answer(now_ns)
+                    fragment[:4] + b"\xc8\x01\x00\x00\x00\x07" + fragment[4:]
+                    if self.is_spoilt and fragment[4:5] == b"\x01"
+                    else fragment
+                    for fragment in to_send(now_ns)
                 ]
             )
             self.is_spoilt = False
@@ -204,18 +206,19 @@ def test_what_stands_behind_an_object_of_unknown_size_is_read_by_name(
         station.plant.points[30][1][2] = 8.0
         read = station.plant.read
         if not is_named:
-            station.plant.read = lambda group, *more: [] if group != 60 else read(group, *more)  # type: ignore[method-assign]  # for this test
+            # for this test
+            station.plant.read = lambda group, *more: [] if group != 60 else read(group, *more)  # type: ignore[method-assign]
         station.session.restart()
         await asyncio.sleep(10)
         assert rig.shown.points["rtu/level"] == ((8.0, "good") if is_named else (5.0, "uncertain/stale"))
 
     with caplog.at_level(logging.WARNING):
         driven(PLAIN, script, far=lambda: Far(Private()))
-    assert "c8 01 00 00 00 07" in str([getattr(one, "octets", "") for one in caplog.records])
-    assert any("ai:2-3" in str(getattr(one, "points", "")) for one in caplog.records) is not is_named
+    assert "c8 01 00 00 00 07" in str([getattr(record, "octets", "") for record in caplog.records])
+    assert any("ai:2-3" in str(getattr(record, "points", "")) for record in caplog.records) is not is_named
 
 
-def test_a_point_that_is_only_reported_stays_good() -> None:
+def test_point_reported_only_by_events_stays_good() -> None:
     async def script(rig: Rig) -> None:
         station = station_of(rig)
         station.is_there = False
@@ -231,7 +234,7 @@ def test_a_point_that_is_only_reported_stays_good() -> None:
     driven(PLAIN, script, far=lambda: Far(Module()))
 
 
-def test_what_is_missing_is_marked_again_after_the_link_was_lost() -> None:
+def test_missing_point_is_marked_again_after_reconnect() -> None:
     async def script(rig: Rig) -> None:
         station_of(rig).is_there = False
         await asyncio.sleep(2)
@@ -242,8 +245,8 @@ def test_what_is_missing_is_marked_again_after_the_link_was_lost() -> None:
         rig.far.network.is_listening = True
         await asyncio.sleep(65)
         assert rig.shown.points["rtu/level"] == (None, "bad/no-such-address")
-        reads = [one for one in station_of(rig).named if one == (2, 3)]
+        reads = [indexes for indexes in station_of(rig).named if indexes == (2, 3)]
         assert len(reads) <= 5
-        assert Function.READ not in {one.function for one in station_of(rig).asked}
+        assert Function.READ not in {request.function for request in station_of(rig).asked}
 
     driven(PLAIN, script, far=lambda: Far(Module()))

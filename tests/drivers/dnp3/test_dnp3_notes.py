@@ -1,4 +1,4 @@
-"""What the outstation notes itself and masters are told: commands of anybody, and frozen counters."""
+"""Events that the outstation generates itself: commands from any source, and frozen counters."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ expose:
 
 
 def commands(centre: Centre, group: int) -> list[tuple[int, Any]]:
-    """Index, and status with the state, or with the value behind it."""
-    told = [one for one in centre.told if one.group == group]
-    assert all(one.time_ms for one in told)
-    return [(one.index, one.fields[0] if group == 13 else one.fields[:2]) for one in told]
+    """Return the index and status of each command event, with its state or value."""
+    events = [event for event in centre.told if event.group == group]
+    assert all(event.time_ms for event in events)
+    return [(event.index, event.fields[0] if group == 13 else event.fields[:2]) for event in events]
 
 
-def test_each_control_is_an_event_with_what_became_of_it_whoever_gave_it(tmp_path: Path) -> None:
+def test_every_control_produces_a_command_event_with_its_status(tmp_path: Path) -> None:
     site = OutstationSite(tmp_path, exposed=EXPOSED, outstation=", masters: {main: 1, backup: 2}")
 
     async def main() -> None:
@@ -42,7 +42,8 @@ def test_each_control_is_an_event_with_what_became_of_it_whoever_gave_it(tmp_pat
             centre, other = Centre(site), Centre(site, "10.0.0.6", local=2)
             await centre.start()
             await other.start()
-            await centre.until(lambda: gateway.hub.image.find("d1", "flag").value is not None)  # type: ignore[union-attr]  # it is there
+            # it is there
+            await centre.until(lambda: gateway.hub.image.find("d1", "flag").value is not None)  # type: ignore[union-attr]
             await centre.operate(crob(1, Operation.LATCH_ON))
             await centre.operate(crob(1, Operation.PULSE_ON, trip_close=TripClose.TRIP), select=True)
             await centre.operate(crob(1, Operation.PULSE_OFF))
@@ -55,17 +56,18 @@ def test_each_control_is_an_event_with_what_became_of_it_whoever_gave_it(tmp_pat
                 await gateway.dispatcher.command("d1", tag, value, issuer="api:10.0.0.9")
                 for tag, value in (("flag", True), ("level", 7.5), ("level", 1e9), ("relay", 1))
             ]
-            assert [one.outcome for one in by_others][2] is Outcome.REJECTED
-            for one in (centre, other):
-                await one.until(lambda one=one: len(commands(one, 43)) == 6)  # type: ignore[misc]  # bound now
-                assert commands(one, 13) == [
+            assert [result.outcome for result in by_others][2] is Outcome.REJECTED
+            for master in (centre, other):
+                # bound now
+                await master.until(lambda one=master: len(commands(one, 43)) == 6)  # type: ignore[misc]
+                assert commands(master, 13) == [
                     (1, 0x80 | Status.SUCCESS),
                     (1, Status.SUCCESS),
                     (1, Status.NOT_SUPPORTED),
                     (1, 0x80 | Status.NO_SELECT),
                     (1, 0x80 | Status.SUCCESS),
                 ]
-                assert commands(one, 43) == [
+                assert commands(master, 43) == [
                     (2, (Status.NO_SELECT, 1)),
                     (3, (Status.OUT_OF_RANGE, 1000)),
                     (3, (Status.SUCCESS, 25)),
@@ -77,14 +79,15 @@ def test_each_control_is_an_event_with_what_became_of_it_whoever_gave_it(tmp_pat
     run(main())
 
 
-def test_notes_wait_on_disk_over_a_restart(tmp_path: Path) -> None:
+def test_generated_events_survive_a_restart(tmp_path: Path) -> None:
     site = OutstationSite(tmp_path, exposed=EXPOSED)
 
     async def before() -> int:
         async with site.serving() as gateway:
             centre = Centre(site)
             await centre.start()
-            await centre.until(lambda: gateway.hub.image.find("d1", "count").value)  # type: ignore[union-attr]  # it is there
+            # it is there
+            await centre.until(lambda: gateway.hub.image.find("d1", "count").value)  # type: ignore[union-attr]
             await centre.ask(requests.disable_unsolicited())
             await centre.ask(requests.freeze())
             await centre.ask(requests.read(codec.everything(21)))
@@ -100,11 +103,11 @@ def test_notes_wait_on_disk_over_a_restart(tmp_path: Path) -> None:
             assert centre.connect()
             await centre.ask(requests.disable_unsolicited())
             await centre.rest(1)
-            said = (await centre.ask(requests.events())).indications
-            return centre, said
+            indications = (await centre.ask(requests.events())).indications
+            return centre, indications
 
     frozen = run(before())
-    centre, said = run(after())
+    centre, indications = run(after())
     assert centre.events_of(23, 0) == [frozen]
     assert commands(centre, 13) == [(1, 0x80)]
-    assert not said & Indications.EVENTS_LOST
+    assert not indications & Indications.EVENTS_LOST

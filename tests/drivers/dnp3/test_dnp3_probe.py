@@ -1,4 +1,4 @@
-"""`gateway probe dnp3`: what is typed becomes requests, and opendnp3 answers them."""
+"""`gateway probe dnp3`: command lines become requests to an opendnp3 outstation."""
 
 from __future__ import annotations
 
@@ -18,32 +18,32 @@ from tests.peers import require
     ("words", "expected"),
     [
         ("--host h nothing", "ACTION: found 'nothing', expected integrity, events, read"),
-        ("--host h read", "read: found nothing behind it, expected POINTS, such as ai:0-15"),
+        ("--host h read", "read: found nothing after it, expected POINTS, such as ai:0-15"),
         ("--host h read ai:9-1", "POINTS: found 'ai:9-1', expected two indexes with the lower one first"),
         ("--host h events 4", "events: found 4, expected classes from 1 to 3"),
         ("--host h control bi:1 on", "POINT: found bi:1, expected bo or ao"),
         ("--host h control bo:1 5", "VALUE: found 5, expected true or false"),
         ("--host h control ao:1 x", "VALUE: found 'x', expected a number"),
-        ("--host h control bo:1 on", "outstation 10 at h:20000: control bo:1 on: this changes something"),
-        ("--host h restart", "restart: expected cold (the device) or warm"),
+        ("--host h control bo:1 on", "outstation 10 at h:20000: control bo:1 on: this changes the device"),
+        ("--host h restart", "restart: expected the argument cold (whole device) or warm"),
         ("--host h:x integrity", "--host: found the port 'x' in 'h:x', expected a port from 1 to 65535"),
         ("--host h --cert /x integrity", "--cert: found cert with transport: tcp, expected no cert"),
         ("--port /dev/x integrity", "--line: found no 'serial', expected serial: baud rate"),
         ("integrity", "expected DIR LINK ACTION"),
     ],
 )
-def test_what_is_wrong_is_said(words: str, expected: str) -> None:
+def test_invalid_arguments_are_reported(words: str, expected: str) -> None:
     assert expected in CliRunner().invoke(cli, ["probe", "dnp3", *words.split()]).output
 
 
-async def probe(port: int, *words: str) -> tuple[int, str]:
-    typed = ["probe", "dnp3", "--yes", "--host", f"127.0.0.1:{port}", *words]
+async def probe(port: int, *arguments: str) -> tuple[int, str]:
+    typed = ["probe", "dnp3", "--yes", "--host", f"127.0.0.1:{port}", *arguments]
     result = await asyncio.to_thread(CliRunner().invoke, cli, typed)
     return result.exit_code, result.output
 
 
 @pytest.mark.interop
-def test_an_outstation_is_asked_controlled_and_its_files_fetched(tmp_path: Path) -> None:
+def test_probe_polls_controls_and_downloads_files(tmp_path: Path) -> None:
     require("opendnp3")
 
     async def body() -> None:
@@ -58,7 +58,7 @@ def test_an_outstation_is_asked_controlled_and_its_files_fetched(tmp_path: Path)
         code, output = await probe(port, "integrity")
         assert code == 0
         assert "> READ: class 1 | class 2 | class 3 | class 0" in output
-        assert "events shown here are taken: no other master 1 is told of them" in output
+        assert "events shown here are consumed: another master with address 1 will not receive them" in output
         lines = [line.split() for line in output.splitlines()]
         assert ["ai:2", "2", "good", "g32v1", "event"] in lines
         assert ["bi:4", "-", "bad/not-yet-read", "g1v2"] in lines
@@ -67,7 +67,7 @@ def test_an_outstation_is_asked_controlled_and_its_files_fetched(tmp_path: Path)
             port, "control", "bo:2", "on", "--select", "--op", "pulse_on", "--on-ms", "300"
         )
         assert (code, "SELECT" in output, "OPERATE" in output) == (0, True, True)
-        await peer.until(lambda: bool(peer.told("operate")))  # it says so in a thread of its own
+        await peer.until(lambda: bool(peer.told("operate")))  # the peer reports it from another thread
         assert peer.told("operate")[0]["on_ms"] == 300
         code, output = await probe(port, "control", "ao:4", "1.5")
         assert (code, "local control" in output) == (1, True)

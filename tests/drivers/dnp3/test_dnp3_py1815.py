@@ -1,4 +1,6 @@
-"""py1815, a master that nobody here wrote: broadcasts, and rules that it breaks on purpose."""
+"""Interoperability with the third-party py1815 master, including broadcasts and deliberate protocol
+violations.
+"""
 
 from __future__ import annotations
 
@@ -57,15 +59,15 @@ CONFIRMED_WRONGLY = ("withhold_confirmation", "late_confirmation", "wrong_confir
 async def master(port: int, *, patience_s: float = 5.0) -> AsyncIterator[Outstation]:
     from py1815.master import Master
 
-    async with Master() as found:
-        yield await found.add(
+    async with Master() as client:
+        yield await client.add(
             "bay", host="127.0.0.1", port=port, outstation_address=10, response_timeout=patience_s
         )
 
 
 @pytest.fixture(scope="module")
 def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    """Where the outstation listens."""
+    """The port on which the outstation listens."""
     require("py1815")
     folder = tmp_path_factory.mktemp("site")
     (folder / "gateway.yaml").write_text(SITE)
@@ -73,7 +75,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield running.port
 
 
-def test_it_reads_controls_tells_the_time_and_is_told_of_events(port: int) -> None:
+def test_master_reads_controls_sets_time_and_receives_events(port: int) -> None:
     async def body() -> None:
         async with master(port) as bay:
             poll = await bay.integrity_poll()
@@ -90,27 +92,28 @@ def test_it_reads_controls_tells_the_time_and_is_told_of_events(port: int) -> No
     asyncio.run(body())
 
 
-def test_a_broadcast_is_done_and_told_in_the_next_response(port: int) -> None:
+def test_broadcast_is_executed_and_indicated_in_next_response(port: int) -> None:
     from py1815.application import FunctionCode
 
     async def body() -> None:
         async with master(port) as bay:
-            assert (await bay.disable_unsolicited(1, 2, 3)).complete  # else one of them may be the next
+            # otherwise the next response may be unsolicited
+            assert (await bay.disable_unsolicited(1, 2, 3)).complete
             assert not (await bay.request(FunctionCode.READ, FROZEN)).objects
             for address in ("no_confirm", "shall_confirm", "optional_confirm"):
                 await bay.broadcast(FunctionCode.IMMED_FREEZE_NR, COUNTERS, address=address)
-                told = await bay.request(FunctionCode.READ, FROZEN)
-                assert told.objects, "they are frozen"
-                (response,) = told.fragments
+                result = await bay.request(FunctionCode.READ, FROZEN)
+                assert result.objects, "they are frozen"
+                (response,) = result.fragments
                 assert response.iin.first & BROADCAST, address
                 assert response.control.con is (address == "shall_confirm")
-                again = await bay.request(FunctionCode.READ, FROZEN)
-                assert not again.fragments[-1].iin.first & BROADCAST, address
+                next_result = await bay.request(FunctionCode.READ, FROZEN)
+                assert not next_result.fragments[-1].iin.first & BROADCAST, address
 
     asyncio.run(body())
 
 
-def test_what_it_breaks_on_purpose_is_not_answered_and_hurts_nobody(port: int) -> None:
+def test_deliberate_violations_are_ignored_and_harmless(port: int) -> None:
     async def body() -> None:
         async with master(port, patience_s=0.3) as bay:
             for name in WRONG:
@@ -128,7 +131,7 @@ def test_what_it_breaks_on_purpose_is_not_answered_and_hurts_nobody(port: int) -
     asyncio.run(body())
 
 
-def test_its_outstation_finds_nothing_wrong_with_what_our_driver_sends() -> None:
+def test_py1815_outstation_finds_no_anomalies_in_our_requests() -> None:
     require("py1815")
     from py1815 import OutstationServer, ProtocolAnomaly, Session, UnknownObject
     from py1815.application import ObjectHeader
@@ -144,7 +147,7 @@ def test_its_outstation_finds_nothing_wrong_with_what_our_driver_sends() -> None
 
     class Values:
         def read(self, headers: Sequence[ObjectHeader]) -> bytes:
-            if any(one.group != 60 for one in headers):
+            if any(header.group != 60 for header in headers):
                 raise UnknownObject
             return analog_range(0, [AnalogPoint(7), AnalogPoint(8)]) + binary_range(2, [BinaryPoint(True)])
 
@@ -164,22 +167,22 @@ def test_its_outstation_finds_nothing_wrong_with_what_our_driver_sends() -> None
     async def body() -> None:
         server = OutstationServer(session, bind=f"{LOOPBACK}:0")
         await server.start()
-        shown = Seen()
-        driver = make_driver(parts_of(OURS.replace("PORT", str(server.port))), sink=shown, clock=Trusted())
+        sink = Seen()
+        driver = make_driver(parts_of(OURS.replace("PORT", str(server.port))), sink=sink, clock=Trusted())
         running = asyncio.create_task(driver.run())
         try:
-            await shown.until(lambda: shown.points.get("rtu/second") == (8.0, "good"))
-            await shown.until(lambda: shown.points.get("rtu/state") == (True, "good"))
+            await sink.until(lambda: sink.points.get("rtu/second") == (8.0, "good"))
+            await sink.until(lambda: sink.points.get("rtu/state") == (True, "good"))
             for number in range(20):
                 buffers.record_analog(1, AnalogPoint(100 + number), event_class=EventClass.CLASS_2)
             server.notify()
-            await shown.until(lambda: shown.points["rtu/second"][0] == 119.0)
+            await sink.until(lambda: sink.points["rtu/second"][0] == 119.0)
             command = Command(
                 id="c", device="rtu", tag="relay", value=True, issuer="test", received_ns=0,
                 deadline_monotonic_ns=time.monotonic_ns() + 10**10,
             )  # fmt: skip
             assert (await driver.execute(command, lambda: None)).outcome is Outcome.SENT
-            assert [one.index for one in operated] == [1]
+            assert [control.index for control in operated] == [1]
             assert times_ms
         finally:
             running.cancel()

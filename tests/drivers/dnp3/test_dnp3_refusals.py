@@ -1,4 +1,4 @@
-"""Every refusal names its cause, to masters in the protocol's codes and to people in words with a way out."""
+"""Every rejection gives its cause: a status code for masters, and a message with a remedy for users."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ REJECTED, EXPIRED, UNKNOWN = Outcome.REJECTED, Outcome.EXPIRED, Outcome.UNKNOWN
         (UNKNOWN, None, Status.UNDEFINED),
     ],
 )
-def test_a_master_is_told_the_true_cause(
+def test_rejection_cause_maps_to_control_status(
     outcome: Outcome, cause: RefusalCause | None, status: Status
 ) -> None:
     assert status_of(CommandResult(id="a", outcome=outcome, cause=cause), is_offline=False) is status
@@ -51,48 +51,46 @@ def test_a_master_is_told_the_true_cause(
         ("time written", Procedure.PLAIN, "time_sync: never"),
         ("assigning class 2", Procedure.LAN, "event_class"),
         ("deadbands", Procedure.LAN, "event_deadband"),
-        ("freeze", Procedure.LAN, "without freeze"),
+        ("freeze", Procedure.LAN, "remove freeze"),
     ],
 )
-def test_what_an_outstation_does_not_do_names_the_setting(
-    name: str, procedure: Procedure, way_out: str
-) -> None:
-    said = request_refused(name, Indications.NO_FUNCTION, procedure=procedure)
-    assert said.startswith(f"{name}: refused with NO_FUNCTION (it does not know the function); ")
-    assert way_out in said
+def test_unsupported_request_names_the_setting(name: str, procedure: Procedure, way_out: str) -> None:
+    message = request_refused(name, Indications.NO_FUNCTION, procedure=procedure)
+    assert message.startswith(f"{name}: rejected with NO_FUNCTION (function code not supported); ")
+    assert way_out in message
 
 
-def test_a_refused_control_names_the_setting() -> None:
+def test_rejected_control_names_the_setting() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.answers = lambda _asked: ([], Indications.NO_FUNCTION)
+        rig.station.answers = lambda _request: ([], Indications.NO_FUNCTION)
         assert "; mode: sbo in the tag's write" in (await rig.command("lamp", True)).reason
         assert "; mode: direct in the tag's write" in (await rig.command("trip", True)).reason
-        rig.station.answers = lambda _asked: ([], Indications.OBJECT_UNKNOWN)
+        rig.station.answers = lambda _request: ([], Indications.OBJECT_UNKNOWN)
         assert (await rig.command("level", 5)).reason.endswith("at, and size in its write")
 
     driven(SITE, script)
 
 
-def test_a_status_that_a_setting_helps_against_names_it() -> None:
+def test_control_status_names_the_setting_that_fixes_it() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
-        rig.station.judge = lambda _asked: Status.NO_SELECT
+        rig.station.judge = lambda _request: Status.NO_SELECT
         result = await rig.command("lamp", True)
-        assert result.reason.endswith("(NO_SELECT); mode: sbo in the tag's write selects first")
-        rig.station.judge = lambda _asked: Status.NOT_SUPPORTED
+        assert result.reason.endswith("(NO_SELECT); use mode: sbo in the tag's write to select first")
+        rig.station.judge = lambda _request: Status.NOT_SUPPORTED
         result = await rig.command("lamp", True)
         assert "on and off in the tag's write" in result.reason
         assert result.cause is RefusalCause.NOT_WRITABLE
-        rig.station.judge = lambda _asked: Status.LOCAL
+        rig.station.judge = lambda _request: Status.LOCAL
         assert (await rig.command("lamp", True)).reason.endswith("(LOCAL)")
 
     driven(SITE, script)
 
 
-def test_an_outstation_that_takes_no_time_in_any_way_can_be_left_alone() -> None:
+def test_time_sync_never_is_suggested_when_every_procedure_fails() -> None:
     station = Outstation(functions=frozenset({Function.WRITE}))
-    station.answers = lambda _asked: ([], Indications.PARAMETER_ERROR)
+    station.answers = lambda _request: ([], Indications.PARAMETER_ERROR)
     receive = station.session.receive
 
     def without_procedure(octets: bytes, now_ns: int, *broadcast: Broadcast | None) -> list[Event]:
@@ -106,7 +104,7 @@ def test_an_outstation_that_takes_no_time_in_any_way_can_be_left_alone() -> None
         station.session.state = Indications.NEED_TIME
         await asyncio.sleep(1)
         reason = rig.driver.devices["rtu"].reason
-        assert reason.startswith("time written: refused with PARAMETER_ERROR")
+        assert reason.startswith("time written: rejected with PARAMETER_ERROR")
         assert "time_sync: never" in reason, "it was tried plainly already"
 
     driven(SITE, script, far=lambda: Far(station))

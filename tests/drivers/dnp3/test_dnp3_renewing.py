@@ -1,4 +1,4 @@
-"""Update keys that the gateway brings, and those it is brought: the file has them first."""
+"""Update key changes as master and as outstation. A new key is written to the key file before it is used."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ devices:
 
 
 class Renewable(Outstation):
-    """Takes new update keys."""
+    """An outstation that accepts new update keys."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -66,16 +66,16 @@ def files(folder: Path, keys: str, *, authority: int = 10) -> str:
     return SITE.replace("KEYS", str(folder / "keys")).replace("TRUST", str(folder / "trust"))
 
 
-def test_an_outstation_is_brought_a_new_key_when_the_old_one_is_old(tmp_path: Path) -> None:
+def test_update_key_is_renewed_after_key_age(tmp_path: Path) -> None:
     async def script(rig: Rig) -> None:
         station = rig.station
         assert isinstance(station, Renewable)
         await asyncio.sleep(130)
         awaited, done = station.changed
         assert (awaited.is_awaited, done.is_awaited, len(done.credential.keys)) == (True, False, 1)
-        (mine,) = read_keys(tmp_path / "keys")[10]
-        assert mine.credential == Credential(done.credential.keys, b"Alice")
-        assert mine.since_ms > 1_700_000_000_000
+        (stored,) = read_keys(tmp_path / "keys")[10]
+        assert stored.credential == Credential(done.credential.keys, b"Alice")
+        assert stored.since_ms > 1_700_000_000_000
         assert (await rig.command("trip", True)).outcome is Outcome.SENT
         await asyncio.sleep(7000)
         assert len(station.changed) == 2
@@ -90,7 +90,7 @@ def test_an_outstation_is_brought_a_new_key_when_the_old_one_is_old(tmp_path: Pa
 
 
 @pytest.mark.parametrize("is_synchronised", [True, False])
-def test_a_key_from_a_time_that_is_yet_to_come_is_old_by_a_good_clock(
+def test_key_dated_in_future_is_renewed_only_with_synchronised_clock(
     tmp_path: Path, is_synchronised: bool
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -103,13 +103,13 @@ def test_a_key_from_a_time_that_is_yet_to_come_is_old_by_a_good_clock(
     driven(text, script, far=lambda: Far(Renewable()))
 
 
-def test_a_key_that_finds_no_room_in_the_file_is_not_brought(tmp_path: Path) -> None:
+def test_key_that_cannot_be_stored_is_not_sent(tmp_path: Path) -> None:
     async def script(rig: Rig) -> None:
         (tmp_path / "keys").write_text("# a hand took it out\n")
         await asyncio.sleep(130)
         assert isinstance(rig.station, Renewable)
         assert not rig.station.changed
-        assert "it could not be kept on our side" in rig.driver.devices["rtu"].reason
+        assert "it could not be stored locally" in rig.driver.devices["rtu"].reason
         assert (await rig.command("trip", True)).outcome is Outcome.SENT
 
     driven(files(tmp_path, f"10 7 {KEY.hex()} name=Alice\n"), script, far=lambda: Far(Renewable()))
@@ -119,7 +119,7 @@ def test_a_key_that_finds_no_room_in_the_file_is_not_brought(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("is_kept", [True, False])
-def test_a_master_brings_a_new_key_and_the_file_has_it_first(tmp_path: Path, is_kept: bool) -> None:
+def test_new_key_from_master_is_stored_before_use(tmp_path: Path, is_kept: bool) -> None:
     files(tmp_path, f"1 7 {KEY.hex()} name=Alice\n")
     more = f", security: {tmp_path / 'keys'}, authority: {tmp_path / 'trust'}"
     site = OutstationSite(tmp_path, outstation=more)
@@ -139,21 +139,21 @@ def test_a_master_brings_a_new_key_and_the_file_has_it_first(tmp_path: Path, is_
             assert (session.credential.keys != (KEY,)) is is_kept
             assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
             if is_kept:
-                (kept,) = read_keys(tmp_path / "keys")[1]
-                assert kept.credential == session.credential
+                (stored,) = read_keys(tmp_path / "keys")[1]
+                assert stored.credential == session.credential
                 assert stat.S_IMODE((tmp_path / "keys").stat().st_mode) == 0o600
 
     run(main())
 
 
 def changed_of(centre: Centre) -> list[KeysChanged]:
-    return [one for one in centre.events if isinstance(one, KeysChanged)]
+    return [event for event in centre.events if isinstance(event, KeysChanged)]
 
 
 # --- files --------------------------------------------------------------------------------------------------
 
 
-def test_a_line_is_written_as_it_is_read(tmp_path: Path) -> None:
+def test_key_file_round_trip(tmp_path: Path) -> None:
     path = tmp_path / "keys"
     path.write_text(f"1 7 {KEY.hex()} name=Alice # a\n\n2 7 {KEY.hex()}\n")
     new = Credential((bytes(32), KEY), b"Alice", 1_800_000_000_000)
@@ -162,12 +162,12 @@ def test_a_line_is_written_as_it_is_read(tmp_path: Path) -> None:
     write_keys(path, 1, 7, new._replace(keys=(KEY,)), 1_800_000_000_123)
     assert not read_keys(path)[1][0].since_ms, "the other station did not take it"
     for now_ms in (1_900_000_000_123, 2_000_000_000_000):
-        settled = new._replace(keys=(bytes(32),))
-        write_keys(path, 1, 7, settled, now_ms)
-        assert read_keys(path)[1] == (UserKey(7, settled, 1_900_000_000_000),)
+        confirmed = new._replace(keys=(bytes(32),))
+        write_keys(path, 1, 7, confirmed, now_ms)
+        assert read_keys(path)[1] == (UserKey(7, confirmed, 1_900_000_000_000),)
     assert path.read_text().splitlines()[1:] == ["", f"2 7 {KEY.hex()}"]
-    assert sorted(one.name for one in tmp_path.iterdir()) == ["keys"]
-    with pytest.raises(KeyFault, match="no line any more for user 8 of station 1"):
+    assert sorted(entry.name for entry in tmp_path.iterdir()) == ["keys"]
+    with pytest.raises(KeyFault, match="the line for user 8 of station 1 no longer exists"):
         write_keys(path, 1, 8, new, 0)
     (tmp_path / "keys.new").mkdir()
     with pytest.raises(KeyFault, match="keys cannot be written"):
@@ -178,11 +178,11 @@ def test_a_line_is_written_as_it_is_read(tmp_path: Path) -> None:
     ("more", "found"),
     [
         ("since=yesterday", "the time yesterday, expected one such as"),
-        ("nome=Alice", "4 words that are no address, user and key"),
-        ("name=Alice name=Bob", "5 words that are no address, user and key"),
+        ("nome=Alice", "4 fields that are not an address, user and key"),
+        ("name=Alice name=Bob", "5 fields that are not an address, user and key"),
     ],
 )
-def test_what_is_said_of_a_key_is_checked(tmp_path: Path, more: str, found: str) -> None:
+def test_key_attributes_are_validated(tmp_path: Path, more: str, found: str) -> None:
     (tmp_path / "keys").write_text(f"10 7 {KEY.hex()} {more}")
     with pytest.raises(KeyFault, match=f"line 1 of keys: {found}"):
         read_keys(tmp_path / "keys")
@@ -192,26 +192,28 @@ def test_what_is_said_of_a_key_is_checked(tmp_path: Path, more: str, found: str)
     ("text", "found"),
     [
         (f"10 {KEY.hex()} bay-7", "a key of 16 octets"),
-        (f"10 {AUTHORITY.key.hex()}", "2 words that are no address, key and name"),
+        (f"10 {AUTHORITY.key.hex()}", "2 fields that are not an address, key and name"),
         (f"10 {AUTHORITY.key.hex()} a\n10 {AUTHORITY.key.hex()} b", "outstation 10 again"),
     ],
 )
-def test_a_file_of_authorities_is_checked(tmp_path: Path, text: str, found: str) -> None:
+def test_authority_file_is_validated(tmp_path: Path, text: str, found: str) -> None:
     (tmp_path / "trust").write_text(text)
     with pytest.raises(KeyFault, match=found) as caught:
         read_authorities(tmp_path / "trust")
     assert AUTHORITY.key.hex() not in str(caught.value)
 
 
-def test_an_authority_needs_names_and_its_own_outstation(tmp_path: Path) -> None:
+def test_authority_requires_user_names_and_matching_outstation(tmp_path: Path) -> None:
     (problem,) = parts_of(files(tmp_path, f"10 7 {KEY.hex()}\n")).problems
-    assert problem.found == "outstation 10, whose user has no name in the file of security"
+    assert problem.found == "outstation 10, whose user has no name in the security file"
     files(tmp_path, f"1 7 {KEY.hex()} name=Alice\n", authority=11)
     more = f", security: {tmp_path / 'keys'}, authority: {tmp_path / 'trust'}"
-    with pytest.raises(ConfigErrors, match=r"found lines for \[11\], expected one for 10, our own address"):
+    with pytest.raises(
+        ConfigErrors, match=r"found lines for \[11\], expected one line for the local address 10"
+    ):
         compiled(tmp_path, *POINTS, more=more)
     with pytest.raises(ConfigError, match="found authority without keys"):
         parts_of(SITE.replace("security: KEYS, ", ""))
     more = f", security: {tmp_path / 'keys'}, authority: {tmp_path / 'trust'}, outstations: {{bay-2: 11}}"
-    with pytest.raises(ConfigErrors, match="found authority of several outstations"):
+    with pytest.raises(ConfigErrors, match="found authority with several outstations"):
         compiled(tmp_path, *POINTS, more=more)

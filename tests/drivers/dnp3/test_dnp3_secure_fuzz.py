@@ -1,4 +1,4 @@
-"""Somebody on the wire without a key: he spoils, repeats and makes up fragments between two stations."""
+"""An attacker without a key corrupts, replays and forges fragments between two stations."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.seeds import seeds
 
 
 class Meddled(Pair):
-    """`is_meddled`: whether he is still there."""
+    """Two stations with an attacker between them while `is_meddled` is true."""
 
     def __init__(self, dice: random.Random) -> None:
         self.dice = dice
@@ -38,7 +38,7 @@ class Meddled(Pair):
         )  # fmt: skip
 
     def carry(self, station: MasterSession | OutstationSession, octets: bytes) -> list[Event]:
-        """His comes first."""
+        """Deliver a fragment, sometimes preceded by a corrupted one."""
         events: list[Event] = []
         if self.is_meddled and self.dice.random() < 0.3:
             events = station.receive(self.spoil(octets), self.now_ns)
@@ -46,24 +46,24 @@ class Meddled(Pair):
 
     def spoil(self, octets: bytes) -> bytes:
         dice = self.dice
-        found = bytearray(octets if dice.random() < 0.7 else dice.choice(self.wire)[1])
+        corrupted = bytearray(octets if dice.random() < 0.7 else dice.choice(self.wire)[1])
         for _ in range(dice.randint(0, 3)):
-            at, size = dice.randrange(len(found) + 1), dice.randint(1, 8)
-            found[at : at + dice.choice((0, 1, size))] = dice.randbytes(dice.choice((0, 1, 1, size)))
-        return bytes(found)
+            at, size = dice.randrange(len(corrupted) + 1), dice.randint(1, 8)
+            corrupted[at : at + dice.choice((0, 1, size))] = dice.randbytes(dice.choice((0, 1, 1, size)))
+        return bytes(corrupted)
 
 
 @seeds(1, of=4, name="block")
-def test_nothing_is_done_that_was_not_asked_and_both_find_together_again(block: int) -> None:
+def test_no_unrequested_control_runs_and_stations_recover(block: int) -> None:
     for seed in range(block * 50, block * 50 + 50):
-        both = Meddled(random.Random(seed))
-        assert isinstance(both.master, SecureMasterSession)
+        stations = Meddled(random.Random(seed))
+        assert isinstance(stations.master, SecureMasterSession)
         for number in range(4):
             if number % 2:
-                both.master.change_update_key(AUTHORITY, number)
-            both.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
-            both.wait(3)
-        assert both.done.count(Function.DIRECT_OPERATE) <= 4, f"seed {seed}"
-        both.is_meddled = False
-        both.wait(120)
-        assert controls(both) or controls(both), f"seed {seed}"
+                stations.master.change_update_key(AUTHORITY, number)
+            stations.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
+            stations.wait(3)
+        assert stations.done.count(Function.DIRECT_OPERATE) <= 4, f"seed {seed}"
+        stations.is_meddled = False
+        stations.wait(120)
+        assert controls(stations) or controls(stations), f"seed {seed}"

@@ -1,4 +1,6 @@
-"""Wireshark as judge of Secure Authentication. It knows functions and headers, not what is in objects."""
+"""Secure Authentication checked with Wireshark, which decodes functions and headers but not
+object contents.
+"""
 
 from __future__ import annotations
 
@@ -25,35 +27,37 @@ _OURS = {Function.AUTHENTICATION_REQUEST: "Authentication Request",
 
 
 def everything() -> list[bytes]:
-    """Session keys, a new update key, challenges of both, and a request that brings its proof."""
+    """Return fragments with session keys, an update key change, challenges from both sides and an
+    aggressive-mode request.
+    """
     master = SecureMasterSession(7, ALICE, CIPHER, aggressive_mode=True, proven=frozenset(ResponseKind))
     outstation = SecureOutstationSession(
         Plant(g1=3), {7: ALICE}, CIPHER,
         security_settings=SecuritySettings(aggressive=True), authority=AUTHORITY,
     )  # fmt: skip
-    both = Pair(master, outstation)
+    stations = Pair(master, outstation)
     master.change_update_key(AUTHORITY, 1)
     for _ in range(3):
-        both.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
-    return [octets for _, octets in both.wire]
+        stations.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)), requests.integrity())
+    return [octets for _, octets in stations.wire]
 
 
-def test_wireshark_finds_every_fragment_whole_and_every_object_where_we_put_it(tmp_path: Path) -> None:
-    said = everything()
-    for octets, packet in zip(said, dissect(tmp_path, said), strict=True):
+def test_wireshark_decodes_every_fragment_and_object_size(tmp_path: Path) -> None:
+    sent = everything()
+    for octets, packet in zip(sent, dissect(tmp_path, sent), strict=True):
         assert "[correct]" in packet
         assert not re.search("incorrect|Malformed", packet)
         if octets[1] in _OURS:
             assert f"Function Code: {_OURS[Function(octets[1])]}" in packet
-    found = [fragments.decode(octets) for octets in said]
+    decoded = [fragments.decode(octets) for octets in sent]
     sized = [
-        one
-        for each in found
-        if each.function != Function.READ
-        for one in decode(each.objects, Function.RESPONSE)
-        if one.qualifier == Qualifier.SIZED
+        header
+        for fragment in decoded
+        if fragment.function != Function.READ
+        for header in decode(fragment.objects, Function.RESPONSE)
+        if header.qualifier == Qualifier.SIZED
     ]
-    answers = [fragments.encode(Fragment(Function.RESPONSE, 1, encode_one(one))) for one in sized]
-    for one, packet in zip(sized, dissect(tmp_path, answers), strict=True):
-        assert f"Object: Size {len(one.columns[0][0])}\n" in packet
-    assert {one.variation for one in sized} == {1, 2, 5, 6, 9, 10, 11, 12, 13, 15}
+    responses = [fragments.encode(Fragment(Function.RESPONSE, 1, encode_one(header))) for header in sized]
+    for header, packet in zip(sized, dissect(tmp_path, responses), strict=True):
+        assert f"Object: Size {len(header.columns[0][0])}\n" in packet
+    assert {header.variation for header in sized} == {1, 2, 5, 6, 9, 10, 11, 12, 13, 15}

@@ -1,4 +1,6 @@
-"""Secure Authentication through the driver: keys from a file, outstations that want proof or refuse it."""
+"""Secure Authentication through the driver: key files, and outstations that require or reject
+authentication.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ def site(folder: Path, key: bytes) -> str:
     return SITE.replace("FILE", str(folder / "keys"))
 
 
-def test_an_outstation_that_wants_proof_takes_commands(tmp_path: Path) -> None:
+def test_outstation_that_requires_authentication_accepts_commands(tmp_path: Path) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         assert rig.shown.points["rtu/a"] == (0.0, "good")
@@ -56,7 +58,7 @@ def test_an_outstation_that_wants_proof_takes_commands(tmp_path: Path) -> None:
     driven(site(tmp_path, KEY), script, far=wary)
 
 
-def test_a_master_may_want_proof_as_well(tmp_path: Path) -> None:
+def test_master_can_require_authentication(tmp_path: Path) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.station.event(7.5, point=1)
@@ -76,13 +78,13 @@ def test_a_master_may_want_proof_as_well(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("more", ["aggressive_mode: true", "proven: [polls]"])
-def test_what_needs_keys_is_refused_without(more: str) -> None:
+def test_security_options_require_keys(more: str) -> None:
     text = SITE.replace("security: FILE", more)
     with pytest.raises(ConfigError, match=f"found {more.partition(':')[0]} without keys"):
         parts_of(text)
 
 
-def test_with_another_key_nothing_is_controlled_and_the_status_says_why(tmp_path: Path) -> None:
+def test_wrong_key_blocks_controls_and_status_gives_the_reason(tmp_path: Path) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         result = await rig.command("trip", True)
@@ -96,17 +98,15 @@ def test_with_another_key_nothing_is_controlled_and_the_status_says_why(tmp_path
 @pytest.mark.parametrize(
     ("text", "found"),
     [
-        ("10 7", "line 1 of keys: 2 words that are no address, user and key"),
-        ("10 7 xy", "a key with other than hexadecimal digits"),
+        ("10 7", "line 1 of keys: 2 fields that are not an address, user and key"),
+        ("10 7 xy", "a key that is not hexadecimal"),
         ("10 7 0011", "a key of 2 octets"),
         (f"10 0 {KEY.hex()}", "station 10, user 0"),
         (f"10 7 {KEY.hex()}\n10 7 {KEY.hex()}", "line 2 of keys: user 7 of station 10 again"),
         ("10 7 €", "keys, which cannot be read (not plain text)"),
     ],
 )
-def test_a_file_of_keys_is_refused_without_a_key_in_the_message(
-    tmp_path: Path, text: str, found: str
-) -> None:
+def test_invalid_key_file_is_rejected_without_revealing_a_key(tmp_path: Path, text: str, found: str) -> None:
     (tmp_path / "keys").write_text(text)
     with pytest.raises(KeyFault) as caught:
         read_keys(tmp_path / "keys")
@@ -120,7 +120,7 @@ def read_some(folder: Path) -> object:
     return read_keys(folder / "good")
 
 
-def test_a_key_for_nobody_is_a_fault(tmp_path: Path) -> None:
+def test_key_for_unknown_outstation_is_an_error(tmp_path: Path) -> None:
     text = site(tmp_path, KEY).replace("remote: 10", "remote: 11")
     (problem,) = parts_of(text).problems
-    assert problem.found == "a key for outstation 10, which no device is"
+    assert problem.found == "a key for the unknown outstation 10"

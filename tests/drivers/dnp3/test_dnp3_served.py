@@ -1,4 +1,4 @@
-"""The outstation: what masters ask, control and are told, through the whole gateway."""
+"""The outstation through the whole gateway: reads, controls and events."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
 from tests.virtual_time import now_ns
 
 
-def test_a_master_starts_up_and_is_told_of_every_change_in_order(tmp_path: Path) -> None:
+def test_master_receives_every_change_in_order_after_startup(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         await centre.rest(20)
         counts = centre.events_of(22, 0)
@@ -36,16 +36,16 @@ def test_a_master_starts_up_and_is_told_of_every_change_in_order(tmp_path: Path)
         assert len(counts) > 20
         assert not centre.events_of(32, 0), "without a class it has no events"
         centre.told.clear()
-        answered = await centre.ask(requests.integrity())
-        shown = {(one.group, one.index): one.fields for one in centre.told if not one.is_event}
-        assert set(shown) == {(20, 0), (20, 7), (30, 0), (10, 1), (40, 2), (40, 3)}
-        assert shown[30, 0] == (1, 2 * shown[20, 0][1] % 65536), "both of one scan"
-        assert answered.indications == Indications(0)
+        response = await centre.ask(requests.integrity())
+        static = {(point.group, point.index): point.fields for point in centre.told if not point.is_event}
+        assert set(static) == {(20, 0), (20, 7), (30, 0), (10, 1), (40, 2), (40, 3)}
+        assert static[30, 0] == (1, 2 * static[20, 0][1] % 65536), "both of one scan"
+        assert response.indications == Indications(0)
 
     served(tmp_path, work)
 
 
-def test_controls_become_commands_and_are_answered_with_what_became_of_them(tmp_path: Path) -> None:
+def test_controls_become_commands_and_return_their_status(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         plant = site.plant
         assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
@@ -67,15 +67,13 @@ def test_controls_become_commands_and_are_answered_with_what_became_of_them(tmp_
 
 
 @pytest.mark.parametrize(("size", "count"), [(300, 23), (2048, 157)])
-def test_controls_whose_echo_finds_no_room_are_refused_and_not_done(
-    tmp_path: Path, size: int, count: int
-) -> None:
+def test_controls_whose_echo_does_not_fit_are_rejected(tmp_path: Path, size: int, count: int) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         before = site.plant.registers[1][20]
         fields = [column * count for column in crob(1, Operation.LATCH_ON).columns]
         many = codec.indexed(12, 1, [*[1] * (count - 1), 300], *fields)
-        answered = await centre.ask(requests.direct_operate(many))
-        assert answered.refusal == Indications.PARAMETER_ERROR
+        response = await centre.ask(requests.direct_operate(many))
+        assert response.refusal == Indications.PARAMETER_ERROR
         assert site.plant.registers[1][20] == before
         assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
 
@@ -85,10 +83,10 @@ def test_controls_whose_echo_finds_no_room_are_refused_and_not_done(
 # --- nothing is lost ----------------------------------------------------------------------------------------
 
 
-def test_what_was_not_confirmed_comes_again_over_the_next_connection(tmp_path: Path) -> None:
+def test_unconfirmed_events_are_resent_after_reconnect(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         for _ in range(5):
-            centre.is_held = True  # half open: it hears nothing, and nothing comes from it
+            centre.is_held = True  # half-open: it neither receives nor sends
             await centre.rest(7)
             before = centre.wire
             centre.channel.lost(now_ns())
@@ -106,7 +104,7 @@ def test_what_was_not_confirmed_comes_again_over_the_next_connection(tmp_path: P
 
 
 @pytest.mark.long
-def test_a_master_that_was_away_for_an_hour_gets_the_hour(tmp_path: Path) -> None:
+def test_master_receives_backlog_after_an_hour_offline(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         centre.cut()
         await centre.rest(3600)
@@ -119,7 +117,7 @@ def test_a_master_that_was_away_for_an_hour_gets_the_hour(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
-def test_a_master_that_calls_asks_once_and_hangs_up_gets_its_events(tmp_path: Path) -> None:
+def test_master_that_connects_for_one_poll_gets_its_events(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         for _ in range(3):
             centre.cut()
@@ -134,9 +132,7 @@ def test_a_master_that_calls_asks_once_and_hangs_up_gets_its_events(tmp_path: Pa
     served(tmp_path, work, scan="5s")
 
 
-def test_a_class_that_is_never_asked_for_holds_up_no_other(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unpolled_class_does_not_block_other_classes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.dnp3.peer.WINDOW", 50)
 
     async def work(site: OutstationSite, centre: Centre) -> None:
@@ -146,12 +142,12 @@ def test_a_class_that_is_never_asked_for_holds_up_no_other(
             await centre.rest(10)
             site.plant.registers[1][20] ^= 1
             await centre.rest(2)
-            answered = await centre.ask(requests.events(1))
-            assert answered.indications == Indications.CLASS_3_EVENTS
+            response = await centre.ask(requests.events(1))
+            assert response.indications == Indications.CLASS_3_EVENTS
         assert len(centre.events_of(11, 1)) == 12
         assert not centre.events_of(22, 0)
-        answered = await centre.ask(requests.events(3))
-        assert answered.indications == Indications.CLASS_3_EVENTS, "there are more than fit in memory"
+        response = await centre.ask(requests.events(3))
+        assert response.indications == Indications.CLASS_3_EVENTS, "there are more than fit in memory"
         while (await centre.ask(requests.events(3))).indications:
             pass
         assert is_whole(centre.events_of(22, 0))
@@ -160,14 +156,14 @@ def test_a_class_that_is_never_asked_for_holds_up_no_other(
     served(tmp_path, work)
 
 
-def test_each_master_is_told_of_everything(tmp_path: Path) -> None:
+def test_each_master_receives_all_events(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         other = Centre(site, "10.2.0.5", local=2)
-        stranger = Centre(site, "10.3.0.5", local=2)
+        disallowed = Centre(site, "10.3.0.5", local=2)
         await other.start()
-        assert stranger.connect()
-        stranger.session.ask(requests.integrity(), token=None)
-        stranger.flush()
+        assert disallowed.connect()
+        disallowed.session.ask(requests.integrity(), token=None)
+        disallowed.flush()
         centre.cut()
         await other.rest(10)
         await centre.start()
@@ -176,13 +172,13 @@ def test_each_master_is_told_of_everything(tmp_path: Path) -> None:
         assert is_whole(once(centre.events_of(22, 0)))
         assert is_whole(other.events_of(22, 0))
         assert set(centre.events_of(22, 0)) <= {*other.events_of(22, 0), centre.events_of(22, 0)[-1]}
-        assert not stranger.events, "not from there"
+        assert not disallowed.events, "not from there"
         assert site.outstation.exceptions["unknown address"]
 
     served(tmp_path, work, outstation="masters: {main: 1, backup: {remote: 2, allow: 10.2.0.0/16}}")
 
 
-def test_a_confirmation_that_never_comes(tmp_path: Path) -> None:
+def test_unconfirmed_unsolicited_response_is_retried_with_pauses(tmp_path: Path) -> None:
     async def work(site: OutstationSite, _centre: Centre) -> None:
         centre = Centre(site, acknowledgement=Acknowledgement.BY_OWNER, acknowledge_s=600)
         await centre.start_without_confirming()
@@ -190,17 +186,17 @@ def test_a_confirmation_that_never_comes(tmp_path: Path) -> None:
         await centre.rest(60)
         frames: list[Frame] = []
         Deframer().feed(centre.octets, frames)
-        said = [one.data[1:] for one in frames if one.data and one.data[0] & FIR]
-        assert {fragments.decode(one).function for one in said} == {Function.UNSOLICITED_RESPONSE}
-        assert 12 <= len(said) <= 18, "three times in three seconds, then ten seconds nothing"
-        assert max(map(said.count, said)) == 3, "octet for octet the same"
+        sent = [link_frame.data[1:] for link_frame in frames if link_frame.data and link_frame.data[0] & FIR]
+        assert {fragments.decode(octets).function for octets in sent} == {Function.UNSOLICITED_RESPONSE}
+        assert 12 <= len(sent) <= 18, "three times in three seconds, then ten seconds nothing"
+        assert max(map(sent.count, sent)) == 3, "octet for octet the same"
         assert site.outstation.exceptions["events not confirmed in time"] >= 4
 
     served(tmp_path, work, outstation="confirm: 1s, retries: 2, pause: 10s")
 
 
 @pytest.mark.long
-def test_what_is_in_memory_is_not_lost_with_its_copy_on_disk(tmp_path: Path) -> None:
+def test_events_in_memory_survive_expiry_on_disk(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         centre.cut()
         await centre.rest(3600)
@@ -212,16 +208,16 @@ def test_what_is_in_memory_is_not_lost_with_its_copy_on_disk(tmp_path: Path) -> 
 
 
 @pytest.mark.long
-def test_what_gave_way_on_disk_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in ("peer", "reporting"):  # what is in memory is not lost with the disk's copy
+def test_events_expired_on_disk_set_events_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("peer", "reporting"):  # events in memory would survive expiry on disk
         monkeypatch.setattr(f"drivers.dnp3.{module}.WINDOW", 50)
 
     async def work(site: OutstationSite, centre: Centre) -> None:
         centre.cut()
         await centre.rest(3600)
         assert centre.connect()
-        answered = await centre.ask(requests.disable_unsolicited())
-        assert answered.indications & Indications.EVENTS_LOST
+        response = await centre.ask(requests.disable_unsolicited())
+        assert response.indications & Indications.EVENTS_LOST
         while (await centre.ask(requests.events())).indications:
             pass
         counts = once(centre.events_of(22, 0))
@@ -232,7 +228,7 @@ def test_what_gave_way_on_disk_is_told(tmp_path: Path, monkeypatch: pytest.Monke
     served(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
 
 
-# --- masters without manners --------------------------------------------------------------------------------
+# --- misbehaving masters ---
 
 
 def test_two_masters_with_one_address(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -250,7 +246,7 @@ def test_two_masters_with_one_address(tmp_path: Path, caplog: pytest.LogCaptureF
             assert other.connect()
             await other.ask(requests.events(1))
         assert site.outstation.exceptions["two masters with one address"] > 20
-        assert caplog.text.count("a second master with this address") == 1, "said once"
+        assert caplog.text.count("a second master with the same address") == 1, "said once"
         await other.rest(5)
         together = centre.events_of(22, 0) + other.events_of(22, 0)
         assert is_whole(sorted(set(together)))
@@ -258,20 +254,20 @@ def test_two_masters_with_one_address(tmp_path: Path, caplog: pytest.LogCaptureF
     served(tmp_path, work)
 
 
-def test_a_master_that_waits_for_us_to_speak_is_found(tmp_path: Path) -> None:
+def test_master_that_waits_for_outstation_to_send_is_identified(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         other = Centre(site, local=2)
         assert other.connect()
-        await other.until(lambda: other.session.counters.unsolicited)  # it restarted, says the outstation
+        await other.until(lambda: other.session.counters.unsolicited)  # the outstation announces its restart
         centre.is_held = True
-        again = Centre(site)
-        assert again.connect()
-        await again.until(lambda: again.session.counters.unsolicited)
+        reconnected = Centre(site)
+        assert reconnected.connect()
+        await reconnected.until(lambda: reconnected.session.counters.unsolicited)
 
     served(tmp_path, work, outstation="masters: {main: 1, backup: 2}")
 
 
-def test_who_only_connects_disturbs_nobody(tmp_path: Path) -> None:
+def test_idle_connections_do_not_disturb_the_master(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         probes = [Centre(site, "10.0.0.9", local=77) for _ in range(3)]
         for probe in probes:
@@ -284,7 +280,7 @@ def test_who_only_connects_disturbs_nobody(tmp_path: Path) -> None:
     served(tmp_path, work)
 
 
-def test_broadcasts_are_heard_and_the_self_address_answered(tmp_path: Path) -> None:
+def test_broadcasts_are_executed_and_self_address_is_answered(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         await centre.ask(requests.disable_unsolicited())
         on = Fragment(Function.DIRECT_OPERATE_NO_ACK, 3, codec.encode([crob(1, Operation.LATCH_ON)]))
@@ -302,7 +298,7 @@ def test_broadcasts_are_heard_and_the_self_address_answered(tmp_path: Path) -> N
     served(tmp_path, work, outstation="self_address: true")
 
 
-def test_a_flood_of_requests_whose_answers_nobody_takes(tmp_path: Path) -> None:
+def test_request_flood_without_reading_responses_is_bounded(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         assert centre.wire is not None
         centre.wire.is_stalled = True
@@ -327,24 +323,26 @@ def test_a_flood_of_requests_whose_answers_nobody_takes(tmp_path: Path) -> None:
     [
         (Function.READ, "1e 63 06", Indications.OBJECT_UNKNOWN),  # g30v99
         (Function.READ, "63 01 06", Indications.OBJECT_UNKNOWN),  # g99v1
-        (Function.READ, "1e 00 00 64 c8", Indications.PARAMETER_ERROR),  # none of these points is there
-        (Function.READ, "1e 00 00 05", Indications.PARAMETER_ERROR),  # cut off
-        (Function.READ, "1e 00 00 05 01", Indications.PARAMETER_ERROR),  # the last in front of the first
+        (Function.READ, "1e 00 00 64 c8", Indications.PARAMETER_ERROR),  # none of these points exists
+        (Function.READ, "1e 00 00 05", Indications.PARAMETER_ERROR),  # truncated
+        # the stop index is below the start index
+        (Function.READ, "1e 00 00 05 01", Indications.PARAMETER_ERROR),
         (Function.READ, "14 03 06", Indications.OBJECT_UNKNOWN),  # deltas
-        (Function.WRITE, "22 01 17 01 00 05 00", Indications.OBJECT_UNKNOWN),  # a deadband: configured here
+        # deadbands are set in the configuration
+        (Function.WRITE, "22 01 17 01 00 05 00", Indications.OBJECT_UNKNOWN),
         (
             Function.WRITE,
             "32 01 07 01 00 00 00 00 00 01",
             Indications.PARAMETER_ERROR,
-        ),  # our clock is our own
+        ),  # masters may not set the gateway's clock
         (Function.COLD_RESTART, "", Indications.NO_FUNCTION),
-        (Function.FREEZE_CLEAR, "14 00 06", Indications.NO_FUNCTION),  # counters are the devices'
+        (Function.FREEZE_CLEAR, "14 00 06", Indications.NO_FUNCTION),  # counters belong to the devices
         (Function.FREEZE, "1e 00 06", Indications.OBJECT_UNKNOWN),
         (Function.ASSIGN_CLASS, "3c 02 06 1e 00 06", Indications.NO_FUNCTION),
         (Function.OPEN_FILE, "", Indications.NO_FUNCTION),
     ],
 )
-def test_what_makes_no_sense_or_is_not_allowed_is_refused(
+def test_invalid_or_forbidden_request_is_rejected(
     tmp_path: Path, function: Function, octets: str, refusal: Indications
 ) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
@@ -352,8 +350,8 @@ def test_what_makes_no_sense_or_is_not_allowed_is_refused(
         centre.octets = b""
         centre.say(frame(Fragment(function, 9, bytes.fromhex(octets))))
         await centre.rest(0.5)
-        answer = fragments.decode(centre.octets[11:-2])
-        assert (answer.sequence, answer.indications & 0x700) == (9, refusal)
+        response = fragments.decode(centre.octets[11:-2])
+        assert (response.sequence, response.indications & 0x700) == (9, refusal)
         await centre.ask(requests.integrity())
 
     served(tmp_path, work)
@@ -362,9 +360,11 @@ def test_what_makes_no_sense_or_is_not_allowed_is_refused(
 # --- selections ---------------------------------------------------------------------------------------------
 
 
-def test_a_selection_ends_in_time_and_an_operation_has_to_match_it(tmp_path: Path) -> None:
+def test_selection_expires_and_operate_must_match_it(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
-        on, off = (codec.encode([crob(1, one)]) for one in (Operation.LATCH_ON, Operation.LATCH_OFF))
+        on, off = (
+            codec.encode([crob(1, operation)]) for operation in (Operation.LATCH_ON, Operation.LATCH_OFF)
+        )
 
         async def operate(select: bytes, operate: bytes, sequence: int, wait_s: float = 0.5) -> int:
             centre.say(frame(Fragment(Function.SELECT, 3, select)))
@@ -384,7 +384,7 @@ def test_a_selection_ends_in_time_and_an_operation_has_to_match_it(tmp_path: Pat
         assert site.plant.registers[1][20] == 1
         site.plant.registers[1][20] = 0
         centre.octets = b""
-        centre.say(frame(Fragment(Function.OPERATE, 4, on)))  # the answer did not arrive
+        centre.say(frame(Fragment(Function.OPERATE, 4, on)))  # as if the response was lost
         await centre.rest(0.5)
         assert fragments.decode(centre.octets[11:-2]).objects[-1] == Status.SUCCESS
         assert site.plant.registers[1][20] == 0, "answered, and not done again"

@@ -26,7 +26,7 @@ from tests.torture.virtual import LoopWorker
 from tests.virtual_time import now_ns, run
 
 
-def test_the_time_is_asked_for_and_events_are_dated_by_it(
+def test_outstation_requests_time_and_uses_it_for_events(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("drivers.dnp3.peer.TIME_HOLDS_NS", 60 * 10**9)
@@ -34,8 +34,8 @@ def test_the_time_is_asked_for_and_events_are_dated_by_it(
     async def work(site: OutstationSite, centre: Centre) -> None:
         site.clock.synchronised = False
         await centre.rest(3)
-        answered = await centre.ask(requests.events())
-        assert answered.indications == Indications.NEED_TIME
+        response = await centre.ask(requests.events())
+        assert response.indications == Indications.NEED_TIME
         true_ms = site.clock.wall_ns() // 1_000_000 + 86_400_000
         wall_ns = site.clock.wall_ns()
         await centre.ask(requests.record_time())
@@ -43,9 +43,9 @@ def test_the_time_is_asked_for_and_events_are_dated_by_it(
         assert not (await centre.ask(requests.events())).indications & Indications.NEED_TIME
         centre.told.clear()
         await centre.rest(5)
-        times = [one.time_ms for one in centre.told if one.index == 0]
+        times = [point.time_ms for point in centre.told if point.index == 0]
         assert times
-        assert all(one is not None and true_ms <= one < true_ms + 6000 for one in times)
+        assert all(time_ms is not None and true_ms <= time_ms < true_ms + 6000 for time_ms in times)
         assert site.clock.wall_ns() - wall_ns < 10e9, "nobody set our clock"
         await centre.rest(70)
         assert (await centre.ask(requests.events())).indications & Indications.NEED_TIME
@@ -53,7 +53,7 @@ def test_the_time_is_asked_for_and_events_are_dated_by_it(
     served(tmp_path, work, outstation="clock: accept")
 
 
-def test_states_say_that_the_clock_of_their_time_is_in_doubt(tmp_path: Path) -> None:
+def test_binary_events_indicate_an_unsynchronised_clock(tmp_path: Path) -> None:
     exposed = """\
 expose:
   - {link: scada, points: {d1/count: {at: "ctr:0"}, d1/flag: {at: "bi:1"}}}
@@ -66,38 +66,40 @@ expose:
             before = len(centre.events)
             site.plant.registers[1][20] ^= 1
             await centre.rest(3)
-            reports = [one for one in centre.events[before:] if isinstance(one, Received)]
-            (told,) = [one for report in reports for one in report.objects if one.group == 2]
+            reports = [event for event in centre.events[before:] if isinstance(event, Received)]
+            (binary_events,) = [
+                header for report in reports for header in report.objects if header.group == 2
+            ]
             if is_good:
-                assert (told.variation, told.common) == (2, None)
+                assert (binary_events.variation, binary_events.common) == (2, None)
             else:
-                assert told.common is not None
-                assert (told.variation, told.common.synchronized) == (3, False)
-            (time_ms,) = told.times_ms() or ()
+                assert binary_events.common is not None
+                assert (binary_events.variation, binary_events.common.synchronized) == (3, False)
+            (time_ms,) = binary_events.times_ms() or ()
             assert 0 <= site.clock.wall_ns() // 1_000_000 - time_ms < 4000
 
     served(tmp_path, work, exposed=exposed)
 
 
-def test_frames_are_shown_in_words(tmp_path: Path) -> None:
+def test_frames_are_decoded_as_text(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         frames = site.outstation.frames
         frames.watch(now_ns(), 10**10)
         await centre.ask(requests.integrity())
-        said = [one.text for one in frames.read(0)[0]]
-        assert any("READ" in one and "class 0" in one for one in said)
-        assert any("RESPONSE" in one and "counter 0" in one for one in said)
+        texts = [entry.text for entry in frames.read(0)[0]]
+        assert any("READ" in text and "class 0" in text for text in texts)
+        assert any("RESPONSE" in text and "counter 0" in text for text in texts)
 
     served(tmp_path, work)
 
 
 def test_a_restart_loses_nothing(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
-        answered = await centre.ask(requests.cold_restart())
-        assert [(one.group, one.columns) for one in answered.objects] == [(52, ((1000,),))]
+        response = await centre.ask(requests.cold_restart())
+        assert [(header.group, header.columns) for header in response.objects] == [(52, ((1000,),))]
         await centre.rest(5)
-        said = (await centre.ask(requests.events())).indications
-        assert said & Indications.DEVICE_RESTART
+        indications = (await centre.ask(requests.events())).indications
+        assert indications & Indications.DEVICE_RESTART
         await centre.ask(requests.clear_restart())
         await centre.ask(requests.enable_unsolicited())
         await centre.rest(5)
@@ -113,7 +115,7 @@ def test_counters_are_frozen(tmp_path: Path) -> None:
         await centre.rest(10)
         centre.told.clear()
         await centre.ask(requests.read(codec.everything(21)))
-        frozen = {one.index: one.fields[1] for one in centre.told if one.group == 21}
+        frozen = {point.index: point.fields[1] for point in centre.told if point.group == 21}
         assert set(frozen) == {0, 7}
         assert before <= frozen[0] <= before + 1
         assert site.plant.counts[1] > before + 5
@@ -121,7 +123,7 @@ def test_counters_are_frozen(tmp_path: Path) -> None:
     served(tmp_path, work)
 
 
-def test_what_was_asked_without_an_answer_is_done_before_the_next_read(tmp_path: Path) -> None:
+def test_no_ack_request_is_executed_before_the_next_read(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         await centre.ask(requests.disable_unsolicited())
         centre.octets = b""
@@ -129,16 +131,16 @@ def test_what_was_asked_without_an_answer_is_done_before_the_next_read(tmp_path:
         read = Fragment(Function.READ, 9, codec.encode([codec.everything(21)]))
         centre.say(frame(freeze) + frame(read, 1))
         await centre.rest(0.5)
-        found: list[Frame] = []
-        Deframer().feed(centre.octets, found)
-        answer = fragments.decode(found[0].data[1:])
-        frozen = codec.decode(answer.objects, Function.RESPONSE)
-        assert ([one.group for one in frozen], answer.indications) == ([21, 21], Indications(0))
+        received: list[Frame] = []
+        Deframer().feed(centre.octets, received)
+        response = fragments.decode(received[0].data[1:])
+        frozen = codec.decode(response.objects, Function.RESPONSE)
+        assert ([header.group for header in frozen], response.indications) == ([21, 21], Indications(0))
 
     served(tmp_path, work)
 
 
-def test_counters_are_frozen_when_a_master_says(tmp_path: Path) -> None:
+def test_counters_are_frozen_at_the_requested_time(tmp_path: Path) -> None:
     """Times and intervals as CODESYS documents them for its master (`FreezeTimeDateField`)."""
 
     async def work(site: OutstationSite, centre: Centre) -> None:
@@ -149,10 +151,14 @@ def test_counters_are_frozen_when_a_master_says(tmp_path: Path) -> None:
             return (await centre.ask(freeze_at(at_ns // 1_000_000, every_s * 1000, *points))).refusal
 
         async def frozen() -> dict[int, float]:
-            """When each was, in s."""
+            """Return the freeze time of each counter, in seconds."""
             centre.told.clear()
             await centre.ask(requests.read(codec.everything(21, 5)))
-            return {one.index: one.time_ms / 1000 for one in centre.told if one.group == 21 and one.time_ms}
+            return {
+                point.index: point.time_ms / 1000
+                for point in centre.told
+                if point.group == 21 and point.time_ms
+            }
 
         assert await ask(clock.wall_ns() - 5 * second) == Indications.PARAMETER_ERROR, "it has passed"
         assert await ask(0, 60, codec.span(20, 3, 4)) == Indications.PARAMETER_ERROR, "no such counters"
@@ -166,16 +172,16 @@ def test_counters_are_frozen_when_a_master_says(tmp_path: Path) -> None:
         await centre.rest(2)
         assert (await frozen())[0] == pytest.approx(due_ns / 1e9, abs=0.01)
         await centre.rest(150)
-        found = await frozen()
-        assert found[0] == pytest.approx(due_ns / 1e9, abs=0.01), "once"
-        assert found[7] % 60 == pytest.approx(0, abs=0.01), "on the minute, counted from the hour"
-        assert clock.wall_ns() / 1e9 - found[7] < 60, "again and again"
-        assert not await ask(((1 << 48) - 1) * 1_000_000, 0, codec.everything(20))  # all ones: no more
+        freeze_times = await frozen()
+        assert freeze_times[0] == pytest.approx(due_ns / 1e9, abs=0.01), "once"
+        assert freeze_times[7] % 60 == pytest.approx(0, abs=0.01), "on the minute, counted from the hour"
+        assert clock.wall_ns() / 1e9 - freeze_times[7] < 60, "again and again"
+        assert not await ask(((1 << 48) - 1) * 1_000_000, 0, codec.everything(20))  # all ones: cancel
         await centre.rest(120)
-        assert await frozen() == found
+        assert await frozen() == freeze_times
         assert not await ask(0), "at once"
         await centre.rest(0.1)
-        assert min((await frozen()).values()) > found[7] + 60
+        assert min((await frozen()).values()) > freeze_times[7] + 60
 
     served(tmp_path, work)
 
@@ -204,7 +210,7 @@ expose:
         frozen = centre.events_of(23, 0)
         assert len(set(frozen)) == 5
         assert frozen[-1] == last
-        assert all(one.time_ms for one in centre.told if one.group == 23)
+        assert all(point.time_ms for point in centre.told if point.group == 23)
         assert not centre.events_of(23, 7), "it has no class for them"
         await other.until(lambda: other.events_of(23, 0) == frozen)
         for _ in range(12):
@@ -216,7 +222,7 @@ expose:
     served(tmp_path, work, "masters: {main: 1, backup: 2}", exposed=exposed)
 
 
-def test_of_some_points_only_the_last_event_or_large_moves_are_told(tmp_path: Path) -> None:
+def test_last_event_only_and_event_deadband(tmp_path: Path) -> None:
     exposed = """\
 expose:
   - link: scada
@@ -238,7 +244,7 @@ expose:
         assert {after - before for before, after in pairwise(doubles)} == {10}
         centre.told.clear()
         await centre.ask(requests.read(codec.everything(34)))
-        assert [(one.index, one.fields) for one in centre.told] == [(0, (0.0,)), (1, (9.0,))]
+        assert [(point.index, point.fields) for point in centre.told] == [(0, (0.0,)), (1, (9.0,))]
 
     site = OutstationSite(tmp_path, exposed=exposed)
 
@@ -261,7 +267,7 @@ expose:
 """
 
     async def steps(centre: Centre) -> set[float]:
-        """How far apart the events of some time are; what was under way before does not count."""
+        """Return the differences between successive events, ignoring those already in flight."""
         await centre.rest(5)
         centre.told.clear()
         await centre.rest(60)
@@ -274,12 +280,12 @@ expose:
         assert await steps(centre) == {1}
         assert not await write(centre, codec.indexed(34, 3, [1], [4.5]))
         assert await steps(centre) == {5}
-        refused = codec.indexed(34, 1, [1, 2], [9, 9])
-        assert await write(centre, refused) == Indications.PARAMETER_ERROR, "there is no point 2"
-        for wrong in (-1.0, float("nan"), float("inf")):
-            assert await write(centre, codec.indexed(34, 3, [1], [wrong])) == Indications.PARAMETER_ERROR
+        unknown_point = codec.indexed(34, 1, [1, 2], [9, 9])
+        assert await write(centre, unknown_point) == Indications.PARAMETER_ERROR, "there is no point 2"
+        for invalid in (-1.0, float("nan"), float("inf")):
+            assert await write(centre, codec.indexed(34, 3, [1], [invalid])) == Indications.PARAMETER_ERROR
         await centre.ask(requests.read(codec.everything(34)))
-        assert [one.fields for one in centre.told if one.group == 34] == [(4.5,)]
+        assert [point.fields for point in centre.told if point.group == 34] == [(4.5,)]
         assert not await write(centre, codec.indexed(34, 2, [1], [0]))
         assert await steps(centre) == {1}
 
@@ -290,7 +296,7 @@ def test_a_master_assigns_classes_to_its_own_events(tmp_path: Path) -> None:
     counters, first = codec.everything(20), codec.span(20, 0, 0)
 
     async def heard(centre: Centre, number: int) -> list[int]:
-        """What of the first counter comes as this class, after a while."""
+        """Wait, then return the first counter's events in this class."""
         await centre.rest(10)
         centre.told.clear()
         await centre.ask(requests.events(number))
@@ -305,17 +311,17 @@ def test_a_master_assigns_classes_to_its_own_events(tmp_path: Path) -> None:
         await centre.ask(requests.disable_unsolicited())
         before = await heard(centre, 3)
         assert not await assign(1, first)
-        before += await heard(centre, 3)  # of the moment before
+        before += await heard(centre, 3)  # events from just before the assignment
         after = await heard(centre, 1)
         assert len(after) > 15
         assert is_whole(before[-1:] + after)
         assert not await heard(centre, 3)
         assert not await assign(0, counters)
-        await heard(centre, 1)  # of the moment before
+        await heard(centre, 1)  # events from just before the assignment
         for number in (1, 2, 3):
             assert not await heard(centre, number)
-        for wrong in (codec.everything(30), codec.span(20, 0, 1), codec.everything(3)):
-            assert await assign(2, first, wrong) == Indications.PARAMETER_ERROR
+        for invalid in (codec.everything(30), codec.span(20, 0, 1), codec.everything(3)):
+            assert await assign(2, first, invalid) == Indications.PARAMETER_ERROR
         assert not await heard(centre, 2), "nothing of a request that is refused is taken"
         assert not await assign(3, first)
         assert is_whole(await heard(centre, 3))
@@ -325,7 +331,7 @@ def test_a_master_assigns_classes_to_its_own_events(tmp_path: Path) -> None:
     served(tmp_path, work, "classes: accept, masters: {main: 1, backup: 2}")
 
 
-def test_files_are_handed_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_files_can_be_downloaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.dnp3.server.Worker", LoopWorker)
     record = tmp_path / "last.dat"
     record.write_bytes(bytes(range(256)) * 20)
@@ -344,8 +350,8 @@ expose:
         return download
 
     async def work(_site: OutstationSite, centre: Centre) -> None:
-        found = await fetch(centre, "last.dat")
-        assert (found.status, found.data) == (FileStatus.SUCCESS, record.read_bytes())
+        result = await fetch(centre, "last.dat")
+        assert (result.status, result.data) == (FileStatus.SUCCESS, record.read_bytes())
         for name in ("gone.dat", "other", "/etc/passwd"):
             assert (await fetch(centre, name)).status is FileStatus.FILE_NOT_FOUND
         (entry,) = files.entries((await fetch(centre, "/")).data)
@@ -354,7 +360,7 @@ expose:
     served(tmp_path, work, exposed=exposed)
 
 
-def test_a_reload_that_changes_nothing_of_it_keeps_the_connection(tmp_path: Path) -> None:
+def test_unrelated_reload_keeps_the_connection(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         path = site.config / "gateway.yaml"
         path.write_text(path.read_text().replace("keep: 1h", "keep: 2h"))

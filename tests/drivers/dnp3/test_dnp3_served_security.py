@@ -1,4 +1,4 @@
-"""The gateway as an outstation with masters that have to prove themselves."""
+"""The gateway as an outstation whose masters must authenticate."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ USER = Credential((KEY,))
 
 
 def site_of(folder: Path, more: str = "") -> OutstationSite:
-    """Master 1 has the user 7."""
+    """Return a site in which master 1 has user 7."""
     keys = folder / "keys.txt"
     keys.write_text(f"1 7 {KEY.hex()}  # the control room\n")
     keys.chmod(0o600)
     return OutstationSite(folder, outstation=f", security: {keys}{more}")
 
 
-def test_only_who_proves_who_he_is_controls(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_only_authenticated_master_can_control(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     site = site_of(tmp_path)
 
     async def main() -> None:
@@ -38,32 +38,33 @@ def test_only_who_proves_who_he_is_controls(tmp_path: Path, caplog: pytest.LogCa
             await centre.start()
             assert await centre.operate(crob(1, Operation.LATCH_ON), select=True) == [Status.SUCCESS]
             assert site.plant.registers[1][20] == 1
-            wrong = [SecureMasterSession(7, Credential((bytes(16),)), CIPHER) for _ in range(2)]
-            for session in (*wrong, MasterSession()):
+            wrong_key_sessions = [SecureMasterSession(7, Credential((bytes(16),)), CIPHER) for _ in range(2)]
+            for session in (*wrong_key_sessions, MasterSession()):
                 other = Centre(site, session=session)
                 assert other.connect()
                 await other.ask(requests.events(1, 2))
                 request = requests.direct_operate(crob(1, Operation.LATCH_OFF))
                 other.session.ask(request, token=other)
                 other.flush()
-                await other.until(lambda other=other: any(isinstance(e, Failed) for e in other.events))  # type: ignore[misc]  # bound now
+                # bound now
+                await other.until(lambda other=other: any(isinstance(e, Failed) for e in other.events))  # type: ignore[misc]
             assert site.plant.registers[1][20] == 1, "nobody else did anything"
             assert site.outstation.exceptions["not authenticated"] > 1
-            assert caplog.text.count("did not prove who it is") == 1, "whoever tries keys fills no log"
+            assert caplog.text.count("master authentication failed") == 1, "whoever tries keys fills no log"
 
     run(main())
 
 
-def test_requests_bring_their_proof_where_that_is_accepted(tmp_path: Path) -> None:
+def test_aggressive_mode_needs_no_challenge_when_accepted(tmp_path: Path) -> None:
     site = site_of(tmp_path, ", aggressive_mode: accept")
 
     async def main() -> None:
         async with site.serving():
             centre = Centre(site, session=SecureMasterSession(7, USER, CIPHER, aggressive_mode=True))
             await centre.start()
-            heard = len(centre.octets)
+            received_before = len(centre.octets)
             assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
             assert site.plant.registers[1][20] == 1
-            assert len(centre.octets) - heard < 50, "an echo, and no challenge"
+            assert len(centre.octets) - received_before < 50, "an echo, and no challenge"
 
     run(main())

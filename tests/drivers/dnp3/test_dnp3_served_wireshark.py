@@ -1,4 +1,4 @@
-"""Wireshark as judge of the outstation: every kind and variation that can be configured, as it is sent."""
+"""The outstation checked with Wireshark: every configurable point type and variation."""
 
 from __future__ import annotations
 
@@ -22,19 +22,23 @@ from tests.patience import patience
 from tests.peers import require
 from tests.virtual_time import run
 
-UNKNOWN = {31, 33}  # Wireshark 4.0 has no layout for them as whole numbers …
-UNKNOWN_EVENT = (4, 3)  # … nor for this variation
+UNKNOWN = {31, 33}  # Wireshark 4.0 cannot decode these groups as integers
+UNKNOWN_EVENT = (4, 3)  # Wireshark 4.0 cannot decode this variation
 
 
 def exposed() -> str:
-    """A state as every state, a number as every number; the index is the variation."""
+    """Return an `expose` section with every point type and variation; the index selects the variation."""
     lines = []
     for key, family in FAMILIES.items():
         if family.static in UNKNOWN or not family.static or key == "os":
             continue
         source = "flag" if key in {"bi", "dbi", "bo"} else "count"
         static = VARIATIONS[family.static]
-        events = [one for one in VARIATIONS[family.events] if (family.events, one) != UNKNOWN_EVENT]
+        events = [
+            candidate
+            for candidate in VARIATIONS[family.events]
+            if (family.events, candidate) != UNKNOWN_EVENT
+        ]
         for number in range(max(len(static), len(events))):
             variation, event = static[number % len(static)], events[number % len(events)]
             more = f"variation: {variation}, event_variation: {event}, event_class: 1"
@@ -44,18 +48,18 @@ def exposed() -> str:
 
 
 def frames(octets: bytes) -> list[bytes]:
-    """Cut where the link frames begin."""
-    found = []
+    """Split `octets` into link frames."""
+    result = []
     while octets:
         data = octets[2] - 5
         size = HEADER_SIZE + data + 2 * -(-data // BLOCK_SIZE)
-        found.append(octets[:size])
+        result.append(octets[:size])
         octets = octets[size:]
-    return found
+    return result
 
 
 def dissect(folder: Path, octets: bytes) -> str:
-    """What Wireshark says of all of it."""
+    """Return Wireshark's dissection of `octets`."""
     capture = folder / "session.pcap"
     text = "".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames(octets))
     subprocess.run(
@@ -70,7 +74,7 @@ def dissect(folder: Path, octets: bytes) -> str:
 
 
 @pytest.mark.interop
-def test_wireshark_reads_every_kind_of_point_and_finds_every_checksum_good(tmp_path: Path) -> None:
+def test_wireshark_decodes_every_point_type_with_valid_checksums(tmp_path: Path) -> None:
     site = OutstationSite(tmp_path, exposed=exposed(), outstation=", clock: accept")
 
     async def main() -> bytes:
@@ -88,11 +92,11 @@ def test_wireshark_reads_every_kind_of_point_and_finds_every_checksum_good(tmp_p
             await centre.ask(requests.read(everything(0, ALL), everything(34), everything(50)))
             return centre.octets
 
-    said = dissect(tmp_path, run(main()))
-    assert "incorrect" not in said
-    assert said.count("[correct]") > 100
-    assert "Malformed" not in said
-    assert "Unknown Data" not in said, re.findall(r".*Unknown Data.*", said)[:5]
-    shown = {int(one) for one in re.findall(r"\(Obj[: ](\d+), Var", said)}
+    dissection = dissect(tmp_path, run(main()))
+    assert "incorrect" not in dissection
+    assert dissection.count("[correct]") > 100
+    assert "Malformed" not in dissection
+    assert "Unknown Data" not in dissection, re.findall(r".*Unknown Data.*", dissection)[:5]
+    groups = {int(group) for group in re.findall(r"\(Obj[: ](\d+), Var", dissection)}
     expected = {0, 1, 2, 3, 4, 10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 34, 40, 41, 42, 43, 50}
-    assert expected <= shown, shown
+    assert expected <= groups, groups

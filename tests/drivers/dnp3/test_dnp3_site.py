@@ -1,4 +1,4 @@
-"""What people are told and what they write: sample, README, and what `gateway check` says of mistakes."""
+"""User-facing configuration: the sample, the README and the errors of `gateway check`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_the_sample_compiles() -> None:
     assert len(compile_site(load(HERE / "sample.yaml", kinds())).links) == 3
 
 
-def test_the_examples_of_the_readme_are_sound(tmp_path: Path) -> None:
+def test_readme_examples_are_valid(tmp_path: Path) -> None:
     blocks = re.findall(r"^```yaml\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
     assert blocks
     for block in blocks:
@@ -49,13 +49,13 @@ def test_every_kind_of_point_is_in_the_readme() -> None:
     assert not [name for name in FAMILIES if f"`{name}:N`" not in README]
 
 
-def test_the_plan_has_a_line_for_what_outstations_report() -> None:
+def test_plan_lists_outstation_polls() -> None:
     output = CliRunner().invoke(cli, ["plan", str(HERE / "sample.yaml")]).output
-    assert "link mobile (whoever connects to 0.0.0.0:20000): 1 outstation with 1 points; " in output
+    assert "link mobile (any client of 0.0.0.0:20000): 1 outstation with 1 points; " in output
     assert "events of class 1, 2, 3 every 5s, all values every 1h" in output
 
 
-def test_what_is_counted_since_a_clear_has_its_place_in_plan_and_explanation(tmp_path: Path) -> None:
+def test_resettable_counters_appear_in_plan_and_explain(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(
         """
 version: 1
@@ -73,33 +73,33 @@ expose:
     )
     planned = CliRunner().invoke(cli, ["plan", str(tmp_path)], catch_exceptions=False).output
     assert "outstation 10 with 1 points, outstation 11 with 1 points" in planned
-    asked = ["explain", "d1/energy", str(tmp_path), "--value", "7"]
-    explained = CliRunner().invoke(cli, asked, catch_exceptions=False).output
-    assert "scada/ctr:0, since it was cleared" in explained
-    assert "scada/ctr:3, since it was cleared" in explained
+    arguments = ["explain", "d1/energy", str(tmp_path), "--value", "7"]
+    explained = CliRunner().invoke(cli, arguments, catch_exceptions=False).output
+    assert "scada/ctr:0, since the last reset" in explained
+    assert "scada/ctr:3, since the last reset" in explained
 
 
 def faults(
     folder: Path, link: str = "host: 10.0.0.5", device: str = "", tag: str = 'at: "ai:2"'
 ) -> list[str]:
-    """What `gateway check` says, without the places."""
+    """Return the errors of `gateway check` without their locations."""
     (folder / "gateway.yaml").write_text(SITE % (link, device, tag))
     report = check(folder, kinds())
     if not report.errors:
         try:
             compile_site(report.site)  # type: ignore[arg-type]  # there is one without errors
         except ConfigErrors as error:
-            return [str(one).partition(": ")[2] for one in error.errors]
-    return [str(one).partition(": ")[2] for one in report.errors]
+            return [str(problem).partition(": ")[2] for problem in error.errors]
+    return [str(problem).partition(": ")[2] for problem in report.errors]
 
 
 @pytest.mark.parametrize(
     ("part", "text", "expected"),
     [
-        ("tag", "at: 4", "found the number 4, expected a kind of point and its index, such as bi:4"),
-        ("tag", 'at: "au:4"', "found 'au:4', expected a kind of point"),
-        ("tag", 'at: "ai:70000"', "found 'ai:70000', expected ai: and an index from 0 to 65535"),
-        ("tag", 'at: "bi:1"', "found bi:1, where a is already, expected a point of its own"),
+        ("tag", "at: 4", "found the number 4, expected a point type and index, such as bi:4"),
+        ("tag", 'at: "au:4"', "found 'au:4', expected a point type"),
+        ("tag", 'at: "ai:70000"', "found 'ai:70000', expected ai: followed by an index from 0 to 65535"),
+        ("tag", 'at: "bi:1"', "found bi:1, which a already uses, expected a separate point"),
         (
             "tag",
             'at: "ai:1", scan: normal',
@@ -109,28 +109,40 @@ def faults(
         ("tag", 'at: "ai:1", write: {}', "found write for an analog input, expected no write"),
         ("tag", 'at: "bo:1", write: {size: int16}', "found size of a binary output, expected no size"),
         ("tag", 'at: "bo:1", write: {shown_by: a}', "found shown_by without verify"),
-        ("tag", 'at: "bo:1", write: {verify: readback, shown_by: x}', "found x, expected a tag of the same"),
-        ("tag", 'at: "bo:1", write: {mode: direct_no_ack}', "found direct_no_ack, whose success nobody sees"),
-        ("tag", 'at: "ctr:1", event_deadband: 2', "found event_deadband of a counter"),
-        ("tag", 'at: "boc:1", event_class: 1', "found event_class of a binary output command"),
+        (
+            "tag",
+            'at: "bo:1", write: {verify: readback, shown_by: x}',
+            "found x, expected a binary or double-bit input tag of the same",
+        ),
+        (
+            "tag",
+            'at: "bo:1", write: {mode: direct_no_ack}',
+            "found direct_no_ack without any confirmation of success",
+        ),
+        ("tag", 'at: "ctr:1", event_deadband: 2', "found event_deadband for a counter"),
+        ("tag", 'at: "boc:1", event_class: 1', "found event_class for a binary output command"),
         ("link", "local: 1", "found neither 'host' nor 'listen'"),
         ("link", "host: h, listen: 0.0.0.0", "found host and listen, expected one of them"),
-        ("link", "host: h, allow: 10.0.0.5", "found allow without being called"),
+        ("link", "host: h, allow: 10.0.0.5", "found allow on a link that does not accept connections"),
         (
             "link",
             "host: h, port: /dev/x",
-            "found port with transport: tcp, expected no port: that is a serial",
+            "found port with transport: tcp, expected no port: that key is for serial",
         ),
         ("link", "transport: serial, port: /dev/x", "found no 'serial', expected serial: baud rate"),
-        ("link", "transport: tls, listen: 0.0.0.0", "found no 'ca', expected ca: both sides show"),
-        ("link", "host: h, unsolicited: [1, 1]", "found a class twice"),
-        ("link", "host: h, local: 10", "found 10, our own, expected another than local"),
+        ("link", "transport: tls, listen: 0.0.0.0", "found no 'ca', expected ca: mutual TLS is required"),
+        ("link", "host: h, unsolicited: [1, 1]", "found a duplicate class"),
+        (
+            "link",
+            "host: h, local: 10",
+            "found 10, the gateway's own address, expected an address other than local",
+        ),
         ("link", "host: h, time_sync: never, time_every: 1h", "found time_every with time_sync: never"),
-        ("device", 'read: [{points: "aoc:0-2", every: 1s}]', "found 'aoc:0-2', expected points that can be"),
+        ("device", 'read: [{points: "aoc:0-2", every: 1s}]', "found 'aoc:0-2', expected readable points"),
         ("device", 'read: [{points: "ai:5-2", every: 1s}]', "found 'ai:5-2', expected two indexes"),
     ],
 )
-def test_mistakes_are_named_with_what_was_expected(
+def test_configuration_errors_state_what_was_expected(
     tmp_path: Path, part: str, text: str, expected: str
 ) -> None:
     assert expected in "\n".join(faults(tmp_path, **{part: text}))

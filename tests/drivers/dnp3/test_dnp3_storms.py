@@ -1,8 +1,7 @@
-"""Outstations behind links that lose, delay and break, a journal that is slow or falls over: no event is
-missed.
+"""No event is lost over lossy, slow or broken links, or with a journal that is slow or crashes.
 
-The outstation keeps what was not confirmed; the journal keeps what was committed and forgets the rest when
-the gateway falls over. Every seed is a bug report.
+The outstation retains unconfirmed events. The journal retains committed events and loses the rest when the
+gateway crashes. A seed reproduces a failure.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ from tests.virtual_time import now_ns, run
 pytestmark = pytest.mark.simulation
 
 SEEDS: Final = 160
-BLOCKS: Final = 20  # of seeds, so that each test is short
+BLOCKS: Final = 20  # blocks of seeds, to keep each test short
 JOURNAL_SEEDS: Final = 40
 JOURNAL_BLOCKS: Final = 10
 EVENTS: Final = 80
@@ -63,7 +62,7 @@ journal: {unsynchronised: trust, history: {}}
 
 
 class Keeper(Outstation):
-    """Its events are counted; those whose CONFIRM did not come may come again."""
+    """An outstation with numbered events that records which ones were unconfirmed and may be repeated."""
 
     def __init__(self, rng: random.Random) -> None:
         size = rng.choice((300, 2048))
@@ -86,7 +85,7 @@ class Keeper(Outstation):
 
 
 class Weather:
-    """Events happen while links break, lose, slow down and fall silent, and the gateway falls over."""
+    """Generates events while links break, drop data, slow down or go silent, and the gateway crashes."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -96,8 +95,8 @@ class Weather:
         self.disk = SmallDisk()
         self.link = self.rng.choice(("", ", unsolicited: [1, 2]", ", unsolicited: [1], poll: {class2: 3s}"))
 
-    async def storm(self, begin: Callable[[], object], end: Callable[[], object]) -> None:
-        rng, far, loop = self.rng, self.far, asyncio.get_running_loop()
+    async def storm(self, start: Callable[[], object], end: Callable[[], object]) -> None:
+        rng, remote, loop = self.rng, self.far, asyncio.get_running_loop()
         until_s, number = loop.time() + STORM_S, 0
         while number < EVENTS or loop.time() < until_s:
             await asyncio.sleep(rng.expovariate(2))
@@ -105,37 +104,37 @@ class Weather:
                 if number < EVENTS:
                     number += 1
                     self.station.happen(number)
-            if far.network.wires:
-                far.flush()
+            if remote.network.wires:
+                remote.flush()
             chance = rng.random()
-            if chance < 0.08 and far.network.wires:
-                far.cut()
+            if chance < 0.08 and remote.network.wires:
+                remote.cut()
             elif chance < 0.10:
-                far.is_deaf = not far.is_deaf
+                remote.is_deaf = not remote.is_deaf
             elif chance < 0.13:
-                far.network.is_listening = not far.network.is_listening
+                remote.network.is_listening = not remote.network.is_listening
             elif chance < 0.2:
-                far.delay_s = rng.choice((0.0, 0.01, 0.3, 1.2, 3.0))
+                remote.delay_s = rng.choice((0.0, 0.01, 0.3, 1.2, 3.0))
             elif chance < 0.24:
-                far.loss = rng.choice((0.0, 0.05, 0.3))
+                remote.loss = rng.choice((0.0, 0.05, 0.3))
             elif chance < 0.27:
                 end()
                 await asyncio.sleep(rng.uniform(0, 5))
-                begin()
+                start()
             elif chance < 0.3:
                 self.disk.is_full = not self.disk.is_full
-        far.network.is_listening, far.delay_s, far.loss, far.is_deaf = True, 0.01, 0.0, False
+        remote.network.is_listening, remote.delay_s, remote.loss, remote.is_deaf = True, 0.01, 0.0, False
         self.disk.is_full = False
         await asyncio.sleep(100)
 
     def judge(self, committed: list[int]) -> None:
-        """All of them, in order, and twice only what was not confirmed."""
+        """Check that all events were committed in order, and only unconfirmed ones twice."""
         assert self.station.buffer.capacity(1) == self.station.buffer.capacity(2) == 1000
         firsts = list(dict.fromkeys(committed))
         assert sorted(firsts) == list(range(1, EVENTS + 1))
         for event_class in (0, 1):  # order holds within a class
-            own = [number for number in firsts if number % 2 == event_class]
-            assert own == sorted(own)
+            in_class = [number for number in firsts if number % 2 == event_class]
+            assert in_class == sorted(in_class)
         assert {number for number in firsts if committed.count(number) > 1} <= self.station.doubtful
 
 
@@ -151,7 +150,7 @@ def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block:
 
 @given(st.integers(min_value=SEEDS, max_value=1 << 32))
 @settings(max_examples=5, deadline=None)
-def test_no_other_weather_loses_an_event(seed: int) -> None:
+def test_random_seeds_lose_no_event(seed: int) -> None:
     weather(seed)
 
 
@@ -161,7 +160,7 @@ def site(link: str) -> LinkParts:
 
 
 def weather(seed: int) -> None:
-    waits = SimpleNamespace(Random=partial(random.Random, seed))  # between attempts to connect
+    waits = SimpleNamespace(Random=partial(random.Random, seed))  # for the reconnect delays
 
     async def main() -> None:
         sky = Weather(seed)
@@ -174,7 +173,7 @@ def weather(seed: int) -> None:
             running.append(loop.create_task(driver.run()))
 
         def end() -> None:
-            """Without a word: the gateway falls over, and its links with it."""
+            """Crash the gateway and its connections without a clean shutdown."""
             disk.waiting.clear()
             running.pop().cancel()
 
@@ -192,8 +191,8 @@ def weather(seed: int) -> None:
 
 
 @seeds(2, of=JOURNAL_BLOCKS, name="block")
-def test_the_same_with_the_journal_itself(block: int) -> None:
-    """Stopped and started anew again and again, on a disk that is full at times."""
+def test_no_event_is_lost_with_the_real_journal(block: int) -> None:
+    """The gateway restarts repeatedly, and its disk is sometimes full."""
     for seed in range(block, JOURNAL_SEEDS, JOURNAL_BLOCKS):
         try:
             journal_weather(seed)
@@ -222,13 +221,13 @@ def journal_weather(seed: int) -> None:
         await asyncio.wait(running)
         for task in running:
             assert task.cancelled(), task.exception()
-        found = [
+        committed = [
             value
             for record in dump_journal(folder / "state")
             for point, value, *_ in record.batch.rows()
             if point.tag == "count" and isinstance(value, int) and value
         ]
-        sky.judge(found)
+        sky.judge(committed)
 
     waits = SimpleNamespace(Random=partial(random.Random, seed))
     with (
@@ -241,23 +240,26 @@ def journal_weather(seed: int) -> None:
 
 
 async def gateway(folder: Path, after: asyncio.Task[None] | None) -> None:
-    """Driver, hub and journal, until cancelled. `after`: the one before, which has to close first."""
+    """Run the driver, hub and journal until cancelled.
+
+    `after` is the previous run, which must finish first.
+    """
     if after is not None:
         await asyncio.wait([after])
-    found = load(folder, kinds())
-    compiled, clock, loop = compile_site(found), PlantClock(), asyncio.get_running_loop()
+    loaded = load(folder, kinds())
+    compiled, clock, loop = compile_site(loaded), PlantClock(), asyncio.get_running_loop()
 
     def fail(error: BaseException) -> None:
         raise AssertionError(error)
 
     store = Store(
-        found, state=folder / "state", clock=clock, notify=loop.call_soon_threadsafe, fail=fail,
+        loaded, state=folder / "state", clock=clock, notify=loop.call_soon_threadsafe, fail=fail,
         live_only=lambda: None,
     )  # fmt: skip
     store.open(compiled.layouts)
     image = Image(compiled.layouts)
     hub = Hub(clock=clock, journal=store, epoch=store.epoch, image=image, set_alarm=lambda _ns: None)
-    hub.connect([(one, ()) for one in history_streams(found, compiled.layouts)], image)
+    hub.connect([(stream, ()) for stream in history_streams(loaded, compiled.layouts)], image)
     driver = loop.create_task(make_driver(compiled.links["line"], sink=hub, clock=clock).run())
     try:
         while not driver.done():
@@ -267,5 +269,5 @@ async def gateway(folder: Path, after: asyncio.Task[None] | None) -> None:
     finally:
         driver.cancel()
         await asyncio.wait([driver])
-        with contextlib.suppress(StorageFull):  # what it cannot keep was not confirmed
+        with contextlib.suppress(StorageFull):  # events that could not be stored were not confirmed
             store.close()

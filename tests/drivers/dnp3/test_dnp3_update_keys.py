@@ -1,4 +1,4 @@
-"""Update keys that change over the wire, between our own stations and against octets of others."""
+"""Remote update key changes, between our own stations and against third-party test vectors."""
 
 from __future__ import annotations
 
@@ -44,55 +44,55 @@ def pair(authority: Authority | None = AUTHORITY, credential: Credential = ALICE
     return Pair(SecureMasterSession(7, ALICE, CIPHER), station)
 
 
-def change(both: Pair, authority: Authority = AUTHORITY, sequence: int = 1) -> list[Event]:
-    assert isinstance(both.master, SecureMasterSession)
-    both.master.change_update_key(authority, sequence)
-    return both.talk()
+def change(stations: Pair, authority: Authority = AUTHORITY, sequence: int = 1) -> list[Event]:
+    assert isinstance(stations.master, SecureMasterSession)
+    stations.master.change_update_key(authority, sequence)
+    return stations.talk()
 
 
-def keys(both: Pair) -> tuple[bytes, ...]:
-    assert isinstance(both.master, SecureMasterSession)
-    return both.master.credential.keys
+def keys(stations: Pair) -> tuple[bytes, ...]:
+    assert isinstance(stations.master, SecureMasterSession)
+    return stations.master.credential.keys
 
 
-def count(both: Pair, what: Statistic) -> int:
-    assert isinstance(both.outstation, SecureOutstationSession)
-    return both.outstation.statistics[what]
+def count(stations: Pair, statistic: Statistic) -> int:
+    assert isinstance(stations.outstation, SecureOutstationSession)
+    return stations.outstation.statistics[statistic]
 
 
-def refusals(both: Pair) -> list[int]:
-    found = [security.only_object(fragments.decode(octets)) for way, octets in both.wire if way == "<"
+def refusals(stations: Pair) -> list[int]:
+    objects = [security.only_object(fragments.decode(octets)) for direction, octets in stations.wire if direction == "<"
              and octets[1] == Function.AUTHENTICATION_RESPONSE]  # fmt: skip
-    return [one.reason for one in found if isinstance(one, security.Fault)]
+    return [item.reason for item in objects if isinstance(item, security.Fault)]
 
 
-# --- the whole way ------------------------------------------------------------------------------------------
+# --- the complete exchange ---
 
 
-def test_a_new_key_is_on_both_disks_before_it_is_confirmed_and_then_the_only_one() -> None:
-    both = pair()
-    assert not [one for one in change(both) if isinstance(one, Unauthenticated)]
-    (new,) = keys(both)
+def test_new_key_is_stored_on_both_sides_before_it_replaces_the_old() -> None:
+    stations = pair()
+    assert not [event for event in change(stations) if isinstance(event, Unauthenticated)]
+    (new,) = keys(stations)
     assert (len(new), new != KEY) == (32, True)
-    awaited = [(one.is_awaited, one.credential.keys) for one in both.kept]
+    awaited = [(event.is_awaited, event.credential.keys) for event in stations.kept]
     assert awaited == [(True, (new, KEY)), (True, (new, KEY)), (False, (new,)), (False, (new,))]
-    assert controls(both)
-    both.outstation.lost(both.now_ns)
-    both.master.lost(both.now_ns)
-    both.connect()
-    assert controls(both)
-    assert count(both, Statistic.UPDATE_KEY_CHANGES) == 1
-    change(both, sequence=2)
-    assert keys(both) != (new,), "and another one after it"
-    assert controls(both)
+    assert controls(stations)
+    stations.outstation.lost(stations.now_ns)
+    stations.master.lost(stations.now_ns)
+    stations.connect()
+    assert controls(stations)
+    assert count(stations, Statistic.UPDATE_KEY_CHANGES) == 1
+    change(stations, sequence=2)
+    assert keys(stations) != (new,), "and another one after it"
+    assert controls(stations)
 
 
-def test_without_an_authority_keys_stay() -> None:
-    both = pair(authority=None)
-    refused = [str(one) for one in change(both) if isinstance(one, Unauthenticated)]
-    assert "new update key of user 7: the outstation refused it" in refused[-1]
-    assert refusals(both) == [Refusal.KEY_CHANGE_NOT_PERMITTED]
-    assert (keys(both), controls(both)) == ((KEY,), True)
+def test_keys_do_not_change_without_an_authority() -> None:
+    stations = pair(authority=None)
+    errors = [str(event) for event in change(stations) if isinstance(event, Unauthenticated)]
+    assert "new update key of user 7: the outstation rejected it" in errors[-1]
+    assert refusals(stations) == [Refusal.KEY_CHANGE_NOT_PERMITTED]
+    assert (keys(stations), controls(stations)) == ((KEY,), True)
 
 
 @pytest.mark.parametrize(
@@ -102,23 +102,21 @@ def test_without_an_authority_keys_stay() -> None:
         (Authority(AUTHORITY.key, b"Bay 8"), Refusal.AUTHENTICATION_FAILED),
     ],
 )
-def test_the_word_of_another_authority_or_for_another_outstation_counts_for_nothing(
-    authority: Authority, reason: Refusal
-) -> None:
-    both = pair()
-    change(both, authority)
-    assert refusals(both) == [reason]
-    assert (keys(both), controls(both)) == ((KEY,), True)
+def test_wrong_authority_key_or_outstation_name_is_rejected(authority: Authority, reason: Refusal) -> None:
+    stations = pair()
+    change(stations, authority)
+    assert refusals(stations) == [reason]
+    assert (keys(stations), controls(stations)) == ((KEY,), True)
 
 
-def test_a_user_whose_name_the_outstation_has_for_another_or_not_at_all() -> None:
+def test_unknown_or_mismatched_user_name_changes_no_key() -> None:
     for name, reason in ((b"Carol", Refusal.UNKNOWN_USER), (b"Bob", None)):
-        both = pair()
-        assert isinstance(both.master, SecureMasterSession)
-        both.master.credential = ALICE._replace(name=name)
-        change(both)
-        assert refusals(both) == ([] if reason is None else [reason])
-        assert (keys(both), controls(both)) == ((KEY,), True)
+        stations = pair()
+        assert isinstance(stations.master, SecureMasterSession)
+        stations.master.credential = ALICE._replace(name=name)
+        change(stations)
+        assert refusals(stations) == ([] if reason is None else [reason])
+        assert (keys(stations), controls(stations)) == ((KEY,), True)
 
 
 def test_a_master_needs_a_name_for_its_user() -> None:
@@ -126,54 +124,56 @@ def test_a_master_needs_a_name_for_its_user() -> None:
         SecureMasterSession(7, Credential((KEY,)), CIPHER).change_update_key(AUTHORITY, 1)
 
 
-# --- what gets lost -----------------------------------------------------------------------------------------
+# --- lost messages ---
 
 
 @pytest.mark.parametrize("lost", range(6))
-def test_whatever_gets_lost_on_the_way_both_have_a_key_in_common(lost: int) -> None:
-    """Three messages of the master, three of the outstation."""
-    both = pair()
-    before = len(both.wire)
-    both.is_lost = lambda _way, _octets: len(both.wire) - before == lost + 1
-    change(both)
-    both.wait(60)
-    assert controls(both)
-    assert (len(keys(both)), keys(both) != (KEY,)) == (1, lost == 5), "the confirmation alone may be missing"
-    assert isinstance(both.outstation, SecureOutstationSession)
-    change(both, sequence=2)
-    assert (len(keys(both)), keys(both) != (KEY,), controls(both)) == (1, True, True)
+def test_stations_share_a_key_whichever_message_is_lost(lost: int) -> None:
+    """The exchange has three messages from the master and three from the outstation."""
+    stations = pair()
+    before = len(stations.wire)
+    stations.is_lost = lambda _direction, _octets: len(stations.wire) - before == lost + 1
+    change(stations)
+    stations.wait(60)
+    assert controls(stations)
+    assert (len(keys(stations)), keys(stations) != (KEY,)) == (1, lost == 5), (
+        "the confirmation alone may be missing"
+    )
+    assert isinstance(stations.outstation, SecureOutstationSession)
+    change(stations, sequence=2)
+    assert (len(keys(stations)), keys(stations) != (KEY,), controls(stations)) == (1, True, True)
 
 
-def test_a_link_that_is_lost_while_a_disk_is_slow() -> None:
-    both = pair()
-    both.is_disk_awaited = True
-    change(both)
-    for station in (both.master, both.outstation):
-        station.lost(both.now_ns)
-    both.keep()
-    both.connect()
-    assert (keys(both), controls(both)) == ((KEY,), True)
+def test_connection_lost_while_key_is_being_stored() -> None:
+    stations = pair()
+    stations.is_disk_awaited = True
+    change(stations)
+    for station in (stations.master, stations.outstation):
+        station.lost(stations.now_ns)
+    stations.keep()
+    stations.connect()
+    assert (keys(stations), controls(stations)) == ((KEY,), True)
 
 
 @pytest.mark.parametrize("is_master", [True, False])
-def test_a_key_that_finds_no_room_on_a_disk_is_not_used(is_master: bool) -> None:
-    both = pair()
-    both.is_disk_good = lambda at_master: at_master is not is_master
-    told = [str(one) for one in change(both) if isinstance(one, Unauthenticated)]
-    assert "new update key of user 7" in told[-1]
-    assert (keys(both), controls(both)) == ((KEY,), True)
+def test_key_that_cannot_be_stored_is_not_used(is_master: bool) -> None:
+    stations = pair()
+    stations.is_disk_good = lambda at_master: at_master is not is_master
+    errors = [str(event) for event in change(stations) if isinstance(event, Unauthenticated)]
+    assert "new update key of user 7" in errors[-1]
+    assert (keys(stations), controls(stations)) == ((KEY,), True)
 
 
-# --- what is forged or comes again --------------------------------------------------------------------------
+# --- forged and replayed messages ---
 
 
-def send(both: Pair, *found: security.Object) -> None:
-    """As a master that was not asked to."""
-    octets = b"".join(encode_one(security.objects_of(one)) for one in found)
-    both.outstation.receive(
-        fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, 3, octets)), both.now_ns
+def send(stations: Pair, *objects: security.Object) -> None:
+    """Send objects to the outstation, bypassing the master session."""
+    octets = b"".join(encode_one(security.objects_of(item)) for item in objects)
+    stations.outstation.receive(
+        fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, 3, octets)), stations.now_ns
     )
-    both.wire += [("<", octets) for octets in both.outstation.to_send(both.now_ns)]
+    stations.wire += [("<", octets) for octets in stations.outstation.to_send(stations.now_ns)]
 
 
 def certified(**others: object) -> UserStatus:
@@ -181,17 +181,17 @@ def certified(**others: object) -> UserStatus:
     return status._replace(proof=update_keys.certify(AUTHORITY.key, status))
 
 
-def test_an_exchange_that_comes_again_changes_nothing() -> None:
-    both = pair()
-    before = len(both.wire)
-    change(both)
-    said = [octets for way, octets in both.wire[before:] if way == ">"]
-    for octets in said:
-        both.take(both.outstation.receive(octets, both.now_ns))
-        both.outstation.to_send(both.now_ns)
-    assert count(both, Statistic.UPDATE_KEY_CHANGES) == 1
-    both.wait(3)
-    assert controls(both)
+def test_replayed_exchange_changes_nothing() -> None:
+    stations = pair()
+    before = len(stations.wire)
+    change(stations)
+    sent = [octets for direction, octets in stations.wire[before:] if direction == ">"]
+    for octets in sent:
+        stations.take(stations.outstation.receive(octets, stations.now_ns))
+        stations.outstation.to_send(stations.now_ns)
+    assert count(stations, Statistic.UPDATE_KEY_CHANGES) == 1
+    stations.wait(3)
+    assert controls(stations)
 
 
 @pytest.mark.parametrize(
@@ -204,52 +204,50 @@ def test_an_exchange_that_comes_again_changes_nothing() -> None:
         ({"name": b"Eve"}, Refusal.UNKNOWN_USER),
     ],
 )
-def test_what_an_authority_may_say_and_we_do_not_do_is_refused(
-    others: dict[str, object], reason: Refusal
-) -> None:
-    both = pair()
-    send(both, certified(**others))
-    assert refusals(both) == [reason]
+def test_unsupported_user_status_change_is_rejected(others: dict[str, object], reason: Refusal) -> None:
+    stations = pair()
+    send(stations, certified(**others))
+    assert refusals(stations) == [reason]
 
 
-def test_an_older_word_of_the_authority_is_refused_and_the_same_one_answered_again() -> None:
-    both = pair()
+def test_older_certification_is_rejected_and_repeated_one_accepted() -> None:
+    stations = pair()
     for _ in range(2):
-        send(both, certified())
-    assert not refusals(both)
-    send(both, certified(sequence=8))
-    send(both, certified(days=9999))
-    assert refusals(both) == [Refusal.INVALID_CERTIFICATION] * 2
+        send(stations, certified())
+    assert not refusals(stations)
+    send(stations, certified(sequence=8))
+    send(stations, certified(days=9999))
+    assert refusals(stations) == [Refusal.INVALID_CERTIFICATION] * 2
 
 
-def test_a_change_that_nobody_asked_for_or_that_names_another_is_refused() -> None:
-    both = pair()
-    send(both, KeyRequest(4, b"Alice", bytes(32)))
-    assert refusals(both) == [Refusal.UNKNOWN_USER], "she was not certified"
-    send(both, certified())
-    send(both, KeyRequest(3, b"Alice", bytes(32)))
-    send(both, KeyRequest(4, b"Alice", b"123"))
-    send(both, NewKey(1, 7, bytes(80)), Confirmation(bytes(32)))
-    assert len(refusals(both)) == 4
-    send(both, KeyRequest(4, b"Alice", bytes(32)))
-    reply = security.only_object(fragments.decode(both.wire[-1][1]))
+def test_unrequested_or_mismatched_key_change_is_rejected() -> None:
+    stations = pair()
+    send(stations, KeyRequest(4, b"Alice", bytes(32)))
+    assert refusals(stations) == [Refusal.UNKNOWN_USER], "she was not certified"
+    send(stations, certified())
+    send(stations, KeyRequest(3, b"Alice", bytes(32)))
+    send(stations, KeyRequest(4, b"Alice", b"123"))
+    send(stations, NewKey(1, 7, bytes(80)), Confirmation(bytes(32)))
+    assert len(refusals(stations)) == 4
+    send(stations, KeyRequest(4, b"Alice", bytes(32)))
+    reply = security.only_object(fragments.decode(stations.wire[-1][1]))
     assert isinstance(reply, KeyReply)
-    send(both, NewKey(reply.sequence, 8, bytes(80)), Confirmation(bytes(32)))
-    assert refusals(both)[4:] == [Refusal.AUTHENTICATION_FAILED]
-    assert not both.kept
+    send(stations, NewKey(reply.sequence, 8, bytes(80)), Confirmation(bytes(32)))
+    assert refusals(stations)[4:] == [Refusal.AUTHENTICATION_FAILED]
+    assert not stations.kept
 
 
-def test_a_key_ends_with_its_user() -> None:
-    """The authority certified him for 30 days."""
+def test_key_expires_with_its_user() -> None:
+    """The authority certified the user for 30 days."""
     errand = UpdateKeyChange(b"Alice", AUTHORITY, 1, CIPHER)
-    both = pair()
-    assert isinstance(both.outstation, SecureOutstationSession)
-    send(both, certified())
+    stations = pair()
+    assert isinstance(stations.outstation, SecureOutstationSession)
+    send(stations, certified())
     setup = UpdateKeyReceiver(AUTHORITY, {b"Alice": 7}, CIPHER)
     assert setup.certify(certified()) is None
-    (asked,) = security.objects_in(as_request(errand.request()))
-    assert isinstance(asked, KeyRequest)
-    reply = setup.begin(asked, 5)
+    (request,) = security.objects_in(as_request(errand.request()))
+    assert isinstance(request, KeyRequest)
+    reply = setup.begin(request, 5)
     assert isinstance(reply, KeyReply)
     errand.meet(reply)
     new, proof = security.objects_in(as_request(*errand.change()))
@@ -269,20 +267,20 @@ def test_a_key_ends_with_its_user() -> None:
     assert not controls(over)
 
 
-def as_request(*found: Objects) -> Fragment:
-    return Fragment(Function.AUTHENTICATION_REQUEST, 0, b"".join(map(encode_one, found)))
+def as_request(*objects: Objects) -> Fragment:
+    return Fragment(Function.AUTHENTICATION_REQUEST, 0, b"".join(map(encode_one, objects)))
 
 
 # --- octets -------------------------------------------------------------------------------------------------
 
 
-def test_proofs_are_those_that_another_stack_computes() -> None:
+def test_macs_match_another_implementation() -> None:
     """Octets from tests of DNP3-EXTRA, which name tables A-10 and A-13 of IEEE 1815."""
     status = UserStatus(4, 1, 0x04030201, 1, 2, b"Alice")
     covered = bytes.fromhex("0101020304010002000500416C696365")
     assert update_keys.certify(b"key", status) == hmac.digest(b"key", covered, "sha256")
-    ours, theirs = bytes(range(32)), bytes(range(32, 64))
-    parties = update_keys.Parties(b"B", b"U", 0x0605, 0x04030201, ours, theirs)
+    our_challenge, their_challenge = bytes(range(32)), bytes(range(32, 64))
+    parties = update_keys.Parties(b"B", b"U", 0x0605, 0x04030201, our_challenge, their_challenge)
     for is_master, proof in (
         (True, "59D9C79EFF31EB5A83EBA3FCFD9FFCF31DF2D1F9675A6F3E4C11AF1E959C7DEA"),
         (False, "A75E01E160FF9B952AD5347C9AEC572D65B626E4812A83078462487252E00073"),
@@ -303,7 +301,7 @@ def test_proofs_are_those_that_another_stack_computes() -> None:
         (Confirmation(b"xyz"), "78797a"),
     ],
 )
-def test_objects_have_their_sizes_first(found: update_keys.Object, octets: str) -> None:
+def test_objects_are_encoded_with_sizes_first(found: update_keys.Object, octets: str) -> None:
     wire = bytes.fromhex(octets)
     variation = update_keys.VARIATIONS[type(found)]
     assert update_keys.encode(found) == wire
@@ -314,5 +312,5 @@ def test_objects_have_their_sizes_first(found: update_keys.Object, octets: str) 
                 update_keys.decode(variation, other)
 
 
-def test_no_key_is_in_a_log() -> None:
+def test_repr_hides_keys() -> None:
     assert repr((ALICE, AUTHORITY)) == "(Credential(1 keys, b'Alice', 0), Authority(b'Bay 7'))"

@@ -1,4 +1,4 @@
-"""The master over everything its frames may travel on, with an outstation of ours at the other end."""
+"""The master over every transport, with our own outstation as the peer."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from tests.peers import LOOPBACK
 
 @contextlib.asynccontextmanager
 async def both(link: str, opener: Opener) -> AsyncIterator[tuple[Dnp3Driver, Shown]]:
-    shown = Shown()
-    driver = make_driver(parts_of(SITE.replace("LINK", link)), sink=shown, clock=SystemClock())
+    sink = Shown()
+    driver = make_driver(parts_of(SITE.replace("LINK", link)), sink=sink, clock=SystemClock())
     station = Station(opener)
-    tasks = [asyncio.create_task(one) for one in (driver.run(), station.endpoint.keep(station))]
+    tasks = [asyncio.create_task(coroutine) for coroutine in (driver.run(), station.endpoint.keep(station))]
     try:
-        yield driver, shown
+        yield driver, sink
     finally:
         for task in tasks:
             task.cancel()
@@ -44,23 +44,23 @@ async def both(link: str, opener: Opener) -> AsyncIterator[tuple[Dnp3Driver, Sho
 
 def reads(link: str, opener: Callable[[], Opener]) -> None:
     async def body() -> None:
-        async with both(link, opener()) as (driver, shown), asyncio.timeout(patience(20)):
-            while shown.points.get("rtu/a") != (1.5, "good"):  # noqa: ASYNC110 - the sink tells nobody
+        async with both(link, opener()) as (driver, sink), asyncio.timeout(patience(20)):
+            while sink.points.get("rtu/a") != (1.5, "good"):  # noqa: ASYNC110 - the sink tells nobody
                 await asyncio.sleep(0.01)
             assert driver.endpoint.state.value == "up"
 
     asyncio.run(body())
 
 
-def test_an_outstation_that_calls_us_is_asked() -> None:
+def test_outstation_that_connects_to_us_is_polled() -> None:
     port = free_port()
     reads(f"listen: '{LOOPBACK}:{port}', allow: [127.0.0.1]", lambda: TcpOpener(LOOPBACK, port))
 
 
 def test_over_udp_both_ends_have_their_port() -> None:
-    ours, theirs = free_port(), free_port()
-    link = f"transport: udp, host: '{LOOPBACK}:{theirs}', listen: '{LOOPBACK}:{ours}'"
-    reads(link, lambda: UdpOpener(LOOPBACK, ours, near=(LOOPBACK, theirs)))
+    our_port, their_port = free_port(), free_port()
+    link = f"transport: udp, host: '{LOOPBACK}:{their_port}', listen: '{LOOPBACK}:{our_port}'"
+    reads(link, lambda: UdpOpener(LOOPBACK, our_port, near=(LOOPBACK, their_port)))
 
 
 def test_over_a_serial_port() -> None:
@@ -72,35 +72,35 @@ def test_over_a_serial_port() -> None:
 
 
 @pytest.mark.parametrize("is_called", [False, True], ids=["we call", "we are called"])
-def test_over_tls_both_ends_show_certificates(tmp_path: Path, is_called: bool) -> None:
+def test_tls_uses_mutual_authentication(tmp_path: Path, is_called: bool) -> None:
     authority, port = Authority(tmp_path, "site"), free_port()
     cert, key = authority.issue("gateway")
     names = f"transport: tls, ca: {authority.file}, cert: {cert}, key_file: {key}"
-    theirs = TlsFiles(
+    peer_files = TlsFiles(
         **dict(zip(("cert", "key_file"), authority.issue("rtu"), strict=True)), ca=authority.file
     )
     if is_called:
-        context = client_context(theirs)
+        context = client_context(peer_files)
         reads(f"{names}, listen: '{LOOPBACK}:{port}'", lambda: TcpOpener(LOOPBACK, port, tls=context))
     else:
-        server = server_context(theirs)
+        server = server_context(peer_files)
         reads(f"{names}, host: '{LOOPBACK}:{port}'", lambda: IncomingOpener(LOOPBACK, port, tls=server))
 
 
-def test_who_may_not_call_is_turned_away(caplog: pytest.LogCaptureFixture) -> None:
+def test_address_outside_allow_list_is_rejected(caplog: pytest.LogCaptureFixture) -> None:
     async def body() -> None:
         port = free_port()
         async with both(f"listen: '{LOOPBACK}:{port}', allow: [10.0.0.5]", TcpOpener(LOOPBACK, port)) as (
             _,
-            shown,
+            sink,
         ):
             reader, writer = await until_open(lambda: asyncio.open_connection(LOOPBACK, port))
             assert await reader.read() == b""
             writer.close()
-            assert shown.points == {}
+            assert sink.points == {}
 
     asyncio.run(body())
-    assert caplog.text.count("not in allow") == 1
+    assert caplog.text.count("not in the allow list") == 1
 
 
 async def until_open(connect: Callable[[], Awaitable[Any]]) -> Any:

@@ -17,7 +17,7 @@ devices: {rtu: {link: line, remote: 10, tags: {a: {at: "ai:3"}}}}
 
 
 class Station:
-    """An outstation as the owner of a link."""
+    """An outstation that owns a link endpoint."""
 
     def __init__(self, opener: Opener) -> None:
         plant = Plant(g30=4)

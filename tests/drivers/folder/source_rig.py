@@ -14,7 +14,7 @@ from tests.patience import patience
 
 
 class Intake:
-    """Takes documents, and answers as it is told."""
+    """A fake intake that records documents and raises the scripted errors."""
 
     def __init__(self, *answers: Exception | None) -> None:
         self.answers = list(answers)
@@ -26,8 +26,8 @@ class Intake:
         assert not may_be_several
         self.got.append((file_name, b"".join(chunks), is_repetition_possible))
         self.seen.append(self.on_disk())
-        if self.answers and (answer := self.answers.pop(0)) is not None:
-            raise answer
+        if self.answers and (error := self.answers.pop(0)) is not None:
+            raise error
 
 
 def write(path: Path, text: str, *, at: int) -> None:
@@ -36,9 +36,9 @@ def write(path: Path, text: str, *, at: int) -> None:
 
 
 async def run_until(folder: Path, intake: Intake, true: Callable[[FolderSource], bool], **more) -> None:
-    """A source at work until something is so."""
-    words = {"driver": "folder", "path": str(folder), "settled": "100ms", **more}
-    source = FolderSource(FolderSourceModel.model_validate(words))
+    """Run a folder source until the predicate `true` holds."""
+    config = {"driver": "folder", "path": str(folder), "settled": "100ms", **more}
+    source = FolderSource(FolderSourceModel.model_validate(config))
     task = asyncio.create_task(source.run(intake))
     try:
         async with asyncio.timeout(patience(10)):

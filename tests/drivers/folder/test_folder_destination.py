@@ -1,4 +1,4 @@
-"""Documents become files: whole, with a name of their own, the same one when they are sent again."""
+"""Documents are written atomically under unique names that stay the same on a resend."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def outgoing(data: bytes, *, name: str = "", chunks=None, id_: str = "17-4") -> 
 
 
 def made(folder: Path, **more: object) -> FolderDestination:
-    words = {"driver": "folder", "path": str(folder), **more}
-    return FolderDestination(FolderDestinationModel.model_validate(words))
+    config = {"driver": "folder", "path": str(folder), **more}
+    return FolderDestination(FolderDestinationModel.model_validate(config))
 
 
 @pytest.mark.parametrize(
@@ -39,20 +39,20 @@ def made(folder: Path, **more: object) -> FolderDestination:
         ("orders.hl7", ".txt", "orders-17-4.txt"),
         ("orders", None, "orders-17-4.hl7v2"),
         ("", None, "hl7v2-17-4.hl7v2"),
-        ("ü" * 200 + ".hl7", None, "ü" * 123 + "-17-4.hl7"),  # 255 bytes are all there may be
+        ("ü" * 200 + ".hl7", None, "ü" * 123 + "-17-4.hl7"),  # file names are limited to 255 bytes
         ("../../x/y.hl7", None, "y-17-4.hl7"),
     ],
 )
-def test_each_document_has_a_name_of_its_own(tmp_path: Path, came_as: str, suffix: str, name: str) -> None:
+def test_each_document_gets_a_unique_name(tmp_path: Path, came_as: str, suffix: str, name: str) -> None:
     destination = made(tmp_path, **({"suffix": suffix} if suffix else {}))
-    for _ in range(2):  # sent again, it is the same file
+    for _ in range(2):  # a resend writes the same file
         assert asyncio.run(destination.send(outgoing(b"MSH|", name=came_as))) is None
     assert [path.name for path in tmp_path.iterdir()] == [name]
     assert (tmp_path / name).read_bytes() == b"MSH|"
 
 
 @pytest.mark.parametrize(("folder", "file"), [(0o770, 0o660), (0o755, 0o644), (0o700, 0o600)])
-def test_who_can_use_the_folder_can_read_the_file(tmp_path: Path, folder: int, file: int) -> None:
+def test_file_permissions_follow_the_folder(tmp_path: Path, folder: int, file: int) -> None:
     tmp_path.chmod(folder)
     before = os.umask(0o077)  # as a service
     try:
@@ -63,7 +63,7 @@ def test_who_can_use_the_folder_can_read_the_file(tmp_path: Path, folder: int, f
     assert path.stat().st_mode & 0o777 == file
 
 
-def test_a_file_appears_whole_or_not_at_all(tmp_path: Path) -> None:
+def test_file_appears_atomically(tmp_path: Path) -> None:
     seen: list[list[str]] = []
 
     def chunks():
@@ -77,14 +77,14 @@ def test_a_file_appears_whole_or_not_at_all(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_missing_folder_is_said_and_not_made(tmp_path: Path) -> None:
+def test_missing_folder_is_reported_and_not_created(tmp_path: Path) -> None:
     folder = tmp_path / "not-mounted"
     with pytest.raises(LinkError, match=rf"^{folder}: No such file or directory$"):
         asyncio.run(made(folder).send(outgoing(b"1", name="JANE_DOE.hl7")))
     assert not folder.exists()
 
 
-def test_a_folder_that_hangs_costs_one_thread(tmp_path: Path) -> None:
+def test_hanging_folder_blocks_only_one_thread(tmp_path: Path) -> None:
     let_go = threading.Event()
 
     def chunks():
@@ -97,7 +97,7 @@ def test_a_folder_that_hangs_costs_one_thread(tmp_path: Path) -> None:
         await asyncio.sleep(0)
         first.cancel()
         await asyncio.gather(first, return_exceptions=True)
-        with pytest.raises(LinkError, match="does not answer"):
+        with pytest.raises(LinkError, match="not responding"):
             await destination.send(outgoing(b"1"))
         let_go.set()
 

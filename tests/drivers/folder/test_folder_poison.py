@@ -30,12 +30,12 @@ def test_broken_links_do_not_stop_the_folder(tmp_path: Path) -> None:
     assert (tmp_path / "refused" / "relative").is_symlink()
 
 
-def test_the_longest_name_can_be_refused_twice(tmp_path: Path) -> None:
+def test_longest_file_name_can_be_rejected_twice(tmp_path: Path) -> None:
     name = "x" * 255
     (tmp_path / "refused").mkdir()
     write(tmp_path / "refused" / name, "0", at=50)
     write(tmp_path / name, "1", at=100)
     write(tmp_path / "good", "2", at=200)
     intake = Intake(ValueError("no message"))
-    asyncio.run(run_until(tmp_path, intake, lambda _source: any(one[0] == "good" for one in intake.got)))
+    asyncio.run(run_until(tmp_path, intake, lambda _source: any(entry[0] == "good" for entry in intake.got)))
     assert sorted(path.read_text() for path in (tmp_path / "refused").iterdir()) == ["0", "1"]

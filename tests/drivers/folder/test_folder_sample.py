@@ -1,4 +1,4 @@
-"""The example that users copy."""
+"""The sample configuration of the folder driver."""
 
 from __future__ import annotations
 
@@ -10,6 +10,6 @@ from gateway.pipeline.plan.kinds import kinds
 ROOT = Path(__file__).parents[3]
 
 
-def test_the_sample_is_sound() -> None:
+def test_sample_is_valid() -> None:
     report = check(ROOT / "drivers" / "folder" / "sample.yaml", kinds())
     assert (report.errors, report.warnings) == ((), ())

@@ -1,4 +1,4 @@
-"""Files become documents: whole ones, once, in their order, whatever is in the way."""
+"""Complete files become documents once and in order, despite errors."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def files(folder: Path) -> list[str]:
     return sorted(str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file())
 
 
-def test_files_are_taken_in_the_order_of_their_times(tmp_path: Path) -> None:
+def test_files_are_read_in_modification_order(tmp_path: Path) -> None:
     write(tmp_path / "b.hl7", "1", at=100)
     write(tmp_path / "a.hl7", "2", at=200)
     write(tmp_path / "c.hl7", "3", at=300)
@@ -39,10 +39,10 @@ def test_files_are_taken_in_the_order_of_their_times(tmp_path: Path) -> None:
     all_taken = [".d.hl7", "c.txt", "e.hl7.part"]
     asyncio.run(run_until(tmp_path, intake, lambda _: files(tmp_path) == all_taken, match=["*", "!*.txt"]))
     assert intake.got == [("b.hl7", b"1", False), ("a.hl7", b"2", False), ("c.hl7", b"3", False)]
-    assert intake.seen == [["b.hl7"], ["a.hl7"], ["c.hl7"]]  # each is there until it is accepted
+    assert intake.seen == [["b.hl7"], ["a.hl7"], ["c.hl7"]]  # each file stays until it is accepted
 
 
-def test_a_file_that_grows_is_not_taken(tmp_path: Path) -> None:
+def test_growing_file_is_not_read(tmp_path: Path) -> None:
     growing, intake = tmp_path / "big", Intake()
     growing.write_bytes(b"")
     steps = iter(range(200))
@@ -59,22 +59,22 @@ def test_a_file_that_grows_is_not_taken(tmp_path: Path) -> None:
     assert intake.got == [("big", b"x" * 200, False)]
 
 
-def test_what_cannot_be_stored_now_is_tried_again_and_was_not_accepted(tmp_path: Path) -> None:
+def test_storage_failure_is_retried_and_not_marked_as_repeat(tmp_path: Path) -> None:
     write(tmp_path / "1", "one", at=1)
     write(tmp_path / "2", "two", at=2)
     intake = Intake(StorageFull("3 documents wait for lab"))
-    said: list[str] = []
+    errors: list[str] = []
 
     def done(source: FolderSource) -> bool:
-        said.append(source.trouble)
+        errors.append(source.trouble)
         return len(intake.got) == 3 and not source.trouble and not files(tmp_path)
 
     asyncio.run(run_until(tmp_path, intake, done))
     assert intake.got == [("1", b"one", False), ("1", b"one", False), ("2", b"two", False)]
-    assert "3 documents wait for lab" in said
+    assert "3 documents wait for lab" in errors
 
 
-def test_what_a_crash_left_may_be_accepted_already(tmp_path: Path) -> None:
+def test_file_left_by_crash_is_marked_as_possible_repeat(tmp_path: Path) -> None:
     (tmp_path / ".accepting").mkdir()
     (tmp_path / ".accepting" / "left").write_text("?")
     intake = Intake()
@@ -82,7 +82,7 @@ def test_what_a_crash_left_may_be_accepted_already(tmp_path: Path) -> None:
     assert intake.got == [("left", b"?", True)]
 
 
-def test_what_is_no_document_is_put_aside_and_its_name_is_not_logged(
+def test_invalid_file_is_moved_and_its_name_not_logged(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     (tmp_path / "refused").mkdir()
@@ -92,48 +92,46 @@ def test_what_is_no_document_is_put_aside_and_its_name_is_not_logged(
     intake = Intake(ValueError("found no MSH segment"))
     asyncio.run(run_until(tmp_path, intake, lambda _: len(intake.got) == 2 and len(files(tmp_path)) == 2))
     assert files(tmp_path) == ["refused/2-JANE_DOE.hl7", "refused/JANE_DOE.hl7"]
-    assert "found no MSH segment" in str([vars(one) for one in caplog.records])
-    assert not [one for one in caplog.records if "JANE" in str(vars(one))]
+    assert "found no MSH segment" in str([vars(record) for record in caplog.records])
+    assert not [record for record in caplog.records if "JANE" in str(vars(record))]
 
 
-def test_a_missing_folder_is_said_and_waited_for(tmp_path: Path) -> None:
+def test_missing_folder_is_reported_and_awaited(tmp_path: Path) -> None:
     folder, intake = tmp_path / "in", Intake()
-    said: list[str] = []
+    errors: list[str] = []
 
     def mount(source: FolderSource) -> bool:
         if source.trouble and not folder.exists():
-            said.append(source.trouble)
+            errors.append(source.trouble)
             folder.mkdir()
             (folder / "1").write_text("x")
         return bool(intake.got) and not source.trouble
 
     asyncio.run(run_until(folder, intake, mount))
-    assert said == [f"{folder}: No such file or directory"]
+    assert errors == [f"{folder}: No such file or directory"]
 
 
-def test_a_folder_that_hangs_is_said_and_holds_up_nobody(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_hanging_folder_is_reported_without_blocking(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(source_module, "ANSWER_S", 0.01)
-    looks: list[int] = []
+    scans: list[int] = []
 
     def hang(_source: FolderSource) -> list[Path]:
-        looks.append(1)
+        scans.append(1)
         threading.Event().wait(patience(2))
         return []
 
     monkeypatch.setattr(FolderSource, "_left_over", hang)
-    troubles: list[str] = []
+    errors: list[str] = []
 
     def seen(source: FolderSource) -> bool:
-        troubles.append(source.trouble)
-        return troubles.count(f"{tmp_path}: does not answer") > 20
+        errors.append(source.trouble)
+        return errors.count(f"{tmp_path}: not responding") > 20
 
     asyncio.run(run_until(tmp_path, Intake(), seen))
-    assert len(looks) == 1  # one thread that hangs is enough
+    assert len(scans) == 1  # no further threads are started
 
 
-def test_a_name_in_no_character_set_is_taken(tmp_path: Path) -> None:
+def test_undecodable_file_name_is_accepted(tmp_path: Path) -> None:
     (tmp_path / os.fsdecode(b"M\xfcller.hl7")).write_text("x")
     intake = Intake()
     asyncio.run(run_until(tmp_path, intake, lambda _: bool(intake.got) and not files(tmp_path)))

@@ -27,11 +27,11 @@ def listed() -> list[dict[str, str]]:
         return list(csv.DictReader(file, delimiter="\t"))
 
 
-STOPPED = SimpleNamespace(monotonic_ns=lambda: 0)  # a clock
+STOPPED = SimpleNamespace(monotonic_ns=lambda: 0)  # a frozen clock
 
 
 class Store:
-    """An intake whose disk can be stopped."""
+    """A fake intake whose disk writes can be paused."""
 
     def __init__(self) -> None:
         self.is_running = asyncio.Event()
@@ -51,7 +51,7 @@ class Store:
 
 
 class Line:
-    """A connection in memory, as the listener gives it to `MessageSender`."""
+    """An in-memory connection, as the listener passes it to `MessageSender`."""
 
     peer, is_valid = SimpleNamespace(host="10.0.0.1"), True
 
@@ -102,4 +102,4 @@ class Intake:
         self.taken.append(chunks)
 
     def accept_short(self, _data: bytes, **_more: object) -> bool:
-        return False  # which always may be said
+        return False  # declining the fast path is always allowed

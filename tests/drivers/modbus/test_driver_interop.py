@@ -1,4 +1,6 @@
-"""The whole driver against pymodbus' server over loopback: every type and order read and written."""
+"""The complete driver against a pymodbus server over loopback: reads and writes of every type
+and byte order.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ from tests.peers import LOOPBACK, require
 pytestmark = pytest.mark.interop
 
 UNIT = 17
-VALUES: dict[str, tuple[str, Value]] = {  # type → what `struct` writes it with, big endian, and a value
+VALUES: dict[str, tuple[str, Value]] = {  # type → big-endian `struct` format and a sample value
     "int16": (">h", -12345),
     "uint16": (">H", 54321),
     "int32": (">i", -1234567890),
@@ -36,7 +38,7 @@ ORDERS = ("ABCD", "CDAB", "BADC", "DCBA")
 
 
 def words(code: str, value: Value, order: str) -> list[int]:
-    """As registers, written here with plain slices: CDAB swaps words, BADC bytes, DCBA both."""
+    """Encode a value as registers with plain slices: CDAB swaps words, BADC swaps bytes, DCBA swaps both."""
     data = struct.pack(code, value)
     pairs = [data[at : at + 2] for at in range(0, len(data), 2)]
     if order in {"CDAB", "DCBA"}:
@@ -47,7 +49,7 @@ def words(code: str, value: Value, order: str) -> list[int]:
 
 
 def layout() -> tuple[str, dict[str, Value], list[int]]:
-    """Tags in YAML, their values, and 200 holding registers."""
+    """Return the tags as YAML, their expected values, and 200 holding registers."""
     lines: list[str] = []
     truth: dict[str, Value] = {}
     registers = [0] * 200
@@ -55,13 +57,13 @@ def layout() -> tuple[str, dict[str, Value], list[int]]:
     for name, (code, value) in VALUES.items():
         for order in ORDERS:
             tag = f"{name}-{order}".lower()
-            own = words(code, value, order)
-            registers[at : at + len(own)] = own
+            encoded = words(code, value, order)
+            registers[at : at + len(encoded)] = encoded
             lines.append(
                 f'{tag}: {{at: "hr:{at}", type: {name}, order: {order}, write: {{verify: readback}}}}'
             )
             truth[f"d/{tag}"] = value
-            at += len(own)
+            at += len(encoded)
     registers[at : at + 3] = [0x1234, 0x1234, 0x5678]
     lines.append(f'bcd16: {{at: "hr:{at}", type: bcd16}}')
     lines.append(f'bcd32: {{at: "hr:{at + 1}", type: bcd32}}')
@@ -89,7 +91,7 @@ def layout() -> tuple[str, dict[str, Value], list[int]]:
 
 @contextmanager
 def pymodbus_device(registers: list[int]) -> Iterator[Any]:
-    """Its pieces, to be made inside the loop that serves them."""
+    """Yield a factory for a pymodbus server, which must be created inside the event loop that runs it."""
     require("pymodbus")
     from pymodbus.server import ModbusTcpServer
     from pymodbus.simulator import DataType, SimData, SimDevice
@@ -108,7 +110,7 @@ def pymodbus_device(registers: list[int]) -> Iterator[Any]:
 def driven(
     script: Callable[[ModbusDriver, Last, Any, Callable[..., Any]], Awaitable[None]], *, options: str = ""
 ) -> None:
-    """A server of pymodbus and our driver in one loop."""
+    """Run `script` with a pymodbus server and the driver in one event loop."""
     tags, _truth, registers = layout()
 
     async def main() -> None:
@@ -136,21 +138,21 @@ def driven(
         runner.run(main())
 
 
-def test_every_type_and_order_is_read_as_pymodbus_holds_it() -> None:
+def test_reads_every_type_and_order_from_pymodbus() -> None:
     _tags, truth, _registers = layout()
 
     async def script(driver: ModbusDriver, last: Last, server: Any, make: Any) -> None:
         await last.until(lambda: len(last.points) == len(truth) + 1 and last.points["d/name"][0] is not None)
-        found = {name: value for name, (value, _quality) in last.points.items() if name in truth}
-        assert found == truth
-        assert last.points.pop("d/nowhere") == (None, "bad/no-such-address")  # and only that one
+        values = {name: value for name, (value, _quality) in last.points.items() if name in truth}
+        assert values == truth
+        assert last.points.pop("d/nowhere") == (None, "bad/no-such-address")  # the only bad point
         assert {quality for _value, quality in last.points.values()} == {"good"}
 
     driven(script)
 
 
 @pytest.mark.parametrize("function", ["auto", "multiple"])
-def test_every_type_and_order_is_written_so_that_pymodbus_reads_it(function: str) -> None:
+def test_writes_every_type_and_order_to_pymodbus(function: str) -> None:
     _tags, truth, _registers = layout()
     new: dict[str, Value] = {"name": "VALVE", "scaled": -1.5, "coil": False, "bit3": False, "bit4": True}
     changed: dict[str, Value] = {"int16": 1, "uint16": 0, "int32": 7, "uint32": 0, "int64": -1, "uint64": 1}
@@ -164,23 +166,23 @@ def test_every_type_and_order_is_written_so_that_pymodbus_reads_it(function: str
         for tag, value in new.items():
             result = await command(driver, tag, value)
             assert (tag, result.outcome.value, result.value) == (tag, "verified", value), result.reason
-        held = await server.async_getValues(UNIT, 3, 0, 200)
+        stored = await server.async_getValues(UNIT, 3, 0, 200)
         at = 0
         for name, (code, _value) in VALUES.items():
             for order in ORDERS:
                 expected = words(code, changed[name], order)
-                assert held[at : at + len(expected)] == expected, (name, order)
+                assert stored[at : at + len(expected)] == expected, (name, order)
                 at += len(expected)
-        assert held[at : at + 3] == [0x1234, 0x1234, 0x5678]  # its neighbours are untouched
-        assert held[at + 3 : at + 8] == [0x5641, 0x4C56, 0x4500, 0b10000, 0x10000 - 15]
+        assert stored[at : at + 3] == [0x1234, 0x1234, 0x5678]  # its neighbours are untouched
+        assert stored[at + 3 : at + 8] == [0x5641, 0x4C56, 0x4500, 0b10000, 0x10000 - 15]
         assert list(await server.async_getValues(UNIT, 1, 8, 3)) == [False, False, False]
         assert driver.session.counters.exceptions == {2: driver.session.counters.exceptions[2]}
 
-    how = "mask" if function == "auto" else "rmw"
-    driven(script, options=f"    write_function: {function}\n    bit_write: {how}\n")
+    bit_write = "mask" if function == "auto" else "rmw"
+    driven(script, options=f"    write_function: {function}\n    bit_write: {bit_write}\n")
 
 
-def test_a_server_that_goes_away_and_comes_back() -> None:
+def test_reconnects_after_server_restart() -> None:
     _tags, truth, _registers = layout()
 
     async def script(driver: ModbusDriver, last: Last, server: Any, make: Any) -> None:

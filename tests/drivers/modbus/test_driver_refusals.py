@@ -1,4 +1,4 @@
-"""The driver in front of devices that refuse addresses or requests."""
+"""The driver with devices that reject addresses or requests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.drivers.modbus.rig import Plc, Request, Rig, driven, frame
 
 
 @pytest.mark.long
-def test_a_register_that_vanished_makes_that_tag_bad_in_the_same_scan_and_the_plan_remembers() -> None:
+def test_vanished_register_makes_only_its_tag_bad_and_updates_the_plan() -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(20))
     plc = Plc()
 
@@ -19,33 +19,33 @@ def test_a_register_that_vanished_makes_that_tag_bad_in_the_same_scan_and_the_pl
         await asyncio.sleep(3.5)
         del plc.registers[1][13]
         await asyncio.sleep(1)
-        bad = {point: shown for point, shown in rig.shown.points.items() if shown != (7, "good")}
+        bad = {point: state for point, state in rig.shown.points.items() if state != (7, "good")}
         assert bad == {"d/t13": (None, "bad/no-such-address")}
-        # In the very scan that met the refusal, and nothing else ever was bad:
+        # The tag went bad in the scan that got the exception, and no other tag was ever bad:
         assert {(p, t) for _at, p, _v, t in rig.shown.history if t != "good"} == {
             ("d/t13", "bad/no-such-address")
         }
-        assert rig.driver.devices["d"].reason == "d/t13: the device has no such address"
+        assert rig.driver.devices["d"].reason == "d/t13: address does not exist on the device"
         assert rig.driver.devices["d"].state == "degraded"
         before = len(plc.asked)
         await asyncio.sleep(3)
-        assert len(plc.asked) - before == 6  # two requests a scan, none of them refused
-        refused = rig.driver.session.counters.exceptions[2]
+        assert len(plc.asked) - before == 6  # two requests per scan, neither rejected
+        exceptions_before = rig.driver.session.counters.exceptions[2]
         await asyncio.sleep(3600)
-        # It was good before: asked for again soon, then less and less often, and once a minute in the end.
-        assert 60 <= rig.driver.session.counters.exceptions[2] - refused <= 66
+        # The address was valid before, so it is retried with a backoff that grows to one minute.
+        assert 60 <= rig.driver.session.counters.exceptions[2] - exceptions_before <= 66
         plc.registers[1][13] = 99
         await asyncio.sleep(61)
         assert rig.shown.points["d/t13"] == (99, "good")
         assert rig.driver.devices["d"].state == "ok"
         before = len(plc.asked)
         await asyncio.sleep(10)
-        assert len(plc.asked) - before == 10  # one request a scan again
+        assert len(plc.asked) - before == 10  # back to one request per scan
 
     driven(MAP % (1, tags), script, plc=plc)
 
 
-def test_what_was_refused_is_asked_again_after_a_reconnect() -> None:
+def test_rejected_address_is_retried_after_reconnect() -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(4))
     plc = Plc()
     del plc.registers[1][2]
@@ -62,12 +62,12 @@ def test_what_was_refused_is_asked_again_after_a_reconnect() -> None:
 
 
 @pytest.mark.parametrize("code", [1, 3])
-def test_exceptions_1_and_3_are_faults_of_the_map(code: int) -> None:
+def test_exceptions_1_and_3_are_configuration_errors(code: int) -> None:
     assert refused_with(code) == ("bad/config-fault", 1)
 
 
 @pytest.mark.parametrize("limit", [7, 16])
-def test_a_device_that_calls_too_many_registers_an_illegal_value_is_read_in_parts(limit: int) -> None:
+def test_read_rejected_as_too_long_is_split(limit: int) -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(40))
     plc = Plc()
 
@@ -82,10 +82,10 @@ def test_a_device_that_calls_too_many_registers_an_illegal_value_is_read_in_part
         await asyncio.sleep(9.5)
         assert {text for _at, _p, _v, text in rig.shown.history} == {"good"}, "from the first scan on"
         before = rig.driver.session.counters.exceptions[3]
-        asked = len(plc.asked)
+        requests_before = len(plc.asked)
         await asyncio.sleep(10)
         assert rig.driver.session.counters.exceptions[3] == before, "learned"
-        assert (len(plc.asked) - asked) // 10 <= 2 * -(-40 // limit)
+        assert (len(plc.asked) - requests_before) // 10 <= 2 * -(-40 // limit)
         assert rig.driver.devices["d"].state == "ok"
 
     driven(MAP % (1, tags), script, plc=plc)
@@ -93,7 +93,7 @@ def test_a_device_that_calls_too_many_registers_an_illegal_value_is_read_in_part
 
 @pytest.mark.long
 @pytest.mark.parametrize("code", [2, 3])
-def test_refusals_of_a_moment_do_not_cut_the_reads_of_a_device_for_ever(code: int) -> None:
+def test_transient_exceptions_do_not_split_reads_permanently(code: int) -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(40))
     plc = Plc()
     is_starting = [True]
@@ -110,37 +110,38 @@ def test_refusals_of_a_moment_do_not_cut_the_reads_of_a_device_for_ever(code: in
         is_starting[0] = False
         await asyncio.sleep(3700)
         assert set(rig.shown.points.values()) == {(7, "good")}
-        asked = len(plc.asked)
+        requests_before = len(plc.asked)
         await asyncio.sleep(10)
-        assert len(plc.asked) - asked == 10, "one request a scan, as on the first day"
+        assert len(plc.asked) - requests_before == 10, "one request a scan, as on the first day"
 
     driven(MAP % (1, tags), script, plc=plc)
 
 
-def test_exception_4_is_a_failure_of_the_device() -> None:
+def test_exception_4_is_a_device_failure() -> None:
     assert refused_with(4) == ("bad/device-failure", 1)
 
 
 @pytest.mark.parametrize("code", [8, 99])
-def test_other_exceptions_too(code: int) -> None:
+def test_other_exceptions_are_device_failures(code: int) -> None:
     assert refused_with(code) == ("bad/device-failure", 1)
 
 
 @pytest.mark.parametrize("code", [5, 6])
-def test_exceptions_5_and_6_are_asked_again_within_the_attempts(code: int) -> None:
+def test_exceptions_5_and_6_are_retried(code: int) -> None:
     assert refused_with(code) == ("bad/device-failure", 3)
 
 
 @pytest.mark.parametrize("code", [10, 11])
-def test_exceptions_10_and_11_say_that_the_unit_behind_the_gateway_is_gone(code: int) -> None:
-    """As silence does: after all attempts, and for all its tags."""
+def test_exceptions_10_and_11_mark_the_unit_offline(code: int) -> None:
+    """They are handled like a timeout: after all attempts, every tag of the device is bad."""
     assert refused_with(code, others=LOST) == ("bad/comm-lost", 3)
 
 
 def refused_with(code: int, *, others: tuple[int | None, str] = (7, "good")) -> tuple[str, int]:
-    """The quality of a tag whose block is refused, and how often it is asked for in a scan.
+    """Return the quality of a tag whose block is rejected, and the number of requests for it in one scan.
 
-    `others`: what the other block of the device shows meanwhile. After that all is well.
+    `others` is the expected state of the device's other block in the meantime. Also check that the device
+    recovers.
     """
     tags = "a: {at: 'hr:100', type: uint16}, b: {at: 'ir:0', type: uint16}"
     plc = Plc()
@@ -154,7 +155,7 @@ def refused_with(code: int, *, others: tuple[int | None, str] = (7, "good")) -> 
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.95)
-        asked.append(len(plc.requests(4)))
+        request_counts.append(len(plc.requests(4)))
         quality.append(rig.shown.points["d/b"][1])
         assert rig.shown.points["d/a"] == others
         device = rig.driver.devices["d"]
@@ -164,13 +165,13 @@ def refused_with(code: int, *, others: tuple[int | None, str] = (7, "good")) -> 
         assert rig.shown.points["d/b"] == (7, "good")
         assert (device.reason, device.state) == ("", "ok")
 
-    asked: list[int] = []
+    request_counts: list[int] = []
     quality: list[str] = []
     driven(MAP % (1, tags), script, plc=plc)
-    return quality[0], asked[0]
+    return quality[0], request_counts[0]
 
 
-def test_busy_for_a_moment_costs_no_value() -> None:
+def test_briefly_busy_device_loses_no_value() -> None:
     plc = Plc()
 
     def busy(device: Plc, request: Request) -> bytes:

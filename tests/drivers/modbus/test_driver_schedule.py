@@ -1,4 +1,6 @@
-"""Scans in virtual time: on the grid for hours, never two of one device, paused and resumed."""
+"""Scan scheduling in virtual time: no drift over hours, no overlapping scans of a device,
+pause and resume.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ FIVE_BLOCKS = "".join(f', b{n}: {{at: "hr:{n * 20}", type: uint16}}' for n in ra
 
 
 @pytest.mark.long
-def test_no_drift_over_hours_whatever_a_scan_takes() -> None:
+def test_scans_do_not_drift_over_hours() -> None:
     plc = Plc()
     plc.delay_s = 0.0373
 
@@ -37,7 +39,7 @@ def test_no_drift_over_hours_whatever_a_scan_takes() -> None:
     driven(ONE % ("", "1s", ""), script, plc=plc)
 
 
-def test_a_scan_that_takes_longer_than_its_period_is_not_started_twice_and_counted() -> None:
+def test_scan_overrun_is_counted_and_does_not_overlap() -> None:
     plc = Plc()
     plc.delay_s = 0.25
 
@@ -63,22 +65,22 @@ def test_scan_classes_of_one_device_never_overlap() -> None:
     driven(ONE % (", max_in_flight: 8", "1s", TWO_CLASSES), script, plc=plc)
 
 
-def test_continuous_is_as_fast_as_the_device_and_lets_others_in() -> None:
+def test_continuous_scan_runs_at_device_speed_without_starving_others() -> None:
     plc = Plc()
     plc.delay_s = 0.01
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
-        assert 650 <= len(rig.shown.of("d/a")) <= 1000  # 10 ms for the answer, 1 for its way
+        assert 650 <= len(rig.shown.of("d/a")) <= 1000  # 10 ms for the response, 1 ms in transit
         assert len(rig.shown.of("d/s")) == 1
         assert plc.under_way_max == 1
 
     driven(ONE % ("", "continuous", TWO_CLASSES), script, plc=plc)
 
 
-def test_continuous_does_not_spin_while_the_device_is_gone() -> None:
+def test_continuous_scan_does_not_spin_while_device_is_offline() -> None:
     plc = Plc()
-    plc.delay_s = 0.01  # without it no time would pass between two scans
+    plc.delay_s = 0.01  # otherwise no virtual time would pass between two scans
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
@@ -97,7 +99,7 @@ def test_continuous_does_not_spin_while_the_device_is_gone() -> None:
     driven(ONE % ("", "continuous", ""), script, plc=plc)
 
 
-def test_storage_that_pushes_back_pauses_scans_and_they_go_on() -> None:
+def test_storage_backpressure_pauses_and_resumes_scans() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
         count = len(rig.shown.batches)
@@ -108,14 +110,15 @@ def test_storage_that_pushes_back_pauses_scans_and_they_go_on() -> None:
         assert rig.driver.scanning.paused_scans >= 60
         rig.shown.blocked = False
         await asyncio.sleep(0.3)
-        assert len(rig.shown.of("d/s")) == 2  # its slot passed meanwhile: made up for, not left out
+        # its slot passed during the pause: the scan is run late, not skipped
+        assert len(rig.shown.of("d/s")) == 2
         await asyncio.sleep(10)
         assert len(rig.shown.of("d/a")) >= 16
 
     driven(ONE % ("", "1s", TWO_CLASSES), script)
 
 
-def test_nothing_is_put_while_storage_pushes_back_and_a_lost_link_is_told_afterwards() -> None:
+def test_link_loss_during_backpressure_is_reported_afterwards() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
         count = len(rig.shown.batches)
@@ -132,7 +135,7 @@ def test_nothing_is_put_while_storage_pushes_back_and_a_lost_link_is_told_afterw
 
 
 @pytest.mark.parametrize("step_s", [-86_400, 3_600, 86_400 * 365])
-def test_a_step_of_the_wall_clock_changes_times_shown_and_nothing_else(step_s: int) -> None:
+def test_wall_clock_step_changes_only_timestamps(step_s: int) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10.5)
         before = rig.shown.batches[-1].received_ns
@@ -149,24 +152,25 @@ def test_a_step_of_the_wall_clock_changes_times_shown_and_nothing_else(step_s: i
     driven(ONE % ("", "1s", ""), script)
 
 
-def test_the_gap_between_an_answer_and_the_next_request_is_kept() -> None:
+def test_gap_between_response_and_next_request_is_respected() -> None:
     plc = Plc()
     plc.delay_s = 0.02
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10.5)
         assert len(plc.asked) >= 50
-        assert min(later - sooner for sooner, later in pairwise(plc.times())) == 50  # 20 answer + 30 gap
-        asked = len(plc.asked)
+        # 20 ms response + 30 ms gap
+        assert min(later - sooner for sooner, later in pairwise(plc.times())) == 50
+        requests_before = len(plc.asked)
         result = await rig.command("d/a", 1)
         assert result.outcome.value == "sent"
-        assert len(plc.asked) == asked + 1
+        assert len(plc.asked) == requests_before + 1
 
     writable = ONE.replace("uint16}%s", "uint16, write: {}}%s")
     driven(writable % (", gap: 30ms", "1s", FIVE_BLOCKS), script, plc=plc)
 
 
-def test_a_gap_costs_no_work_while_an_answer_is_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_gap_causes_no_busy_wait_while_awaiting_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
     plc = Plc()
     plc.delay_s = 0.4
 
@@ -200,7 +204,7 @@ def test_requests_in_flight_reach_their_limit_and_never_exceed_it(depth: int) ->
     driven(ONE % (f", max_in_flight: {depth}", "5s", many), script, plc=plc)
 
 
-def test_devices_of_a_class_are_spread_where_that_is_asked_for() -> None:
+def test_spread_distributes_devices_over_the_period() -> None:
     text = "links: {plc: {driver: modbus, host: 10.0.0.1}}\nscan: {normal: {every: 10s, spread: true}}\n"
     text += "devices:\n"
     for n in range(10):
@@ -218,7 +222,7 @@ def test_devices_of_a_class_are_spread_where_that_is_asked_for() -> None:
 @pytest.mark.parametrize(
     ("in_flight", "every", "groups"), [(8, "1s", 5), (4, "1s", 10), (1, "1s", 20), (16, "20s", 20)]
 )
-def test_devices_begin_in_groups_where_they_are_close_and_the_link_takes_several_requests(
+def test_closely_spaced_devices_start_in_groups_on_pipelined_links(
     in_flight: int, every: str, groups: int
 ) -> None:
     text = f"links: {{plc: {{driver: modbus, host: 10.0.0.1, max_in_flight: {in_flight}}}}}\n"
@@ -232,7 +236,7 @@ def test_devices_begin_in_groups_where_they_are_close_and_the_link_takes_several
 
 
 @pytest.mark.parametrize(("in_flight", "firsts_ms"), [(8, [0, 1, 0, 1]), (1, [0, 0, 0, 0])])
-def test_groups_of_several_links_begin_in_two_halves(in_flight: int, firsts_ms: list[int]) -> None:
+def test_groups_of_several_links_start_in_two_phases(in_flight: int, firsts_ms: list[int]) -> None:
     def first_ms(link: str) -> float:
         text = f"links: {{{link}: {{driver: modbus, host: 10.0.0.1, max_in_flight: {in_flight}}}}}\n"
         text += "scan: {normal: {every: 1s, spread: true}}\ndevices:\n"
@@ -244,33 +248,33 @@ def test_groups_of_several_links_begin_in_two_halves(in_flight: int, firsts_ms: 
     assert [first_ms(f"plc{number}") for number in (1, 2, 3, 4)] == firsts_ms
 
 
-def test_the_same_values_are_the_same_objects_from_scan_to_scan() -> None:
-    """What comes after compares by identity first."""
-    shown = Shown()
+def test_unchanged_values_are_the_same_objects_across_scans() -> None:
+    """Later pipeline stages compare by identity first."""
+    sink = Shown()
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3.5)
-        assert len({id(batch.values) for batch in shown.batches}) == 1
+        assert len({id(batch.values) for batch in sink.batches}) == 1
         rig.plc.registers[1][0] = 8
         await asyncio.sleep(3)
-        assert len({id(batch.values) for batch in shown.batches}) == 2
+        assert len({id(batch.values) for batch in sink.batches}) == 2
 
-    driven(ONE % ("", "1s", FIVE_BLOCKS), script, shown=shown)
+    driven(ONE % ("", "1s", FIVE_BLOCKS), script, shown=sink)
 
 
-def test_a_scan_of_several_requests_is_as_old_as_its_first_answer() -> None:
+def test_multi_request_scan_has_the_timestamp_of_its_first_response() -> None:
     plc = Plc()
     plc.delay_s = 0.3
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(15)
-        asked = plc.times()[5:10]
-        assert asked[4] - asked[0] == 4 * 300
+        request_times = plc.times()[5:10]
+        assert request_times[4] - request_times[0] == 4 * 300
         batch = rig.shown.batches[1]
-        answered_ms = asked[0] + 300
+        answered_ms = request_times[0] + 300
         assert (batch.monotonic_ns - 1000 * S) // 10**6 == answered_ms
-        shown_ms = rig.shown.of("d/a")[1][0]
-        assert shown_ms - answered_ms == 4 * 300
+        published_ms = rig.shown.of("d/a")[1][0]
+        assert published_ms - answered_ms == 4 * 300
         wall_ns = rig.clock.wall_ns() - rig.clock.monotonic_ns() + batch.monotonic_ns
         assert batch.received_ns == wall_ns
 

@@ -1,4 +1,4 @@
-"""Signs of life both ways, time-outs that follow the device, and commands that are not sent twice blindly."""
+"""Watched counters, heartbeats, adaptive timeouts, and safe retries of writes."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ devices:
 """
 
 
-def test_a_device_whose_counter_stands_still_has_stale_values_and_good_ones_when_it_moves() -> None:
+def test_values_are_stale_while_the_watched_counter_is_stopped() -> None:
     async def script(rig: Rig) -> None:
-        words = rig.plc.registers[1]
+        registers = rig.plc.registers[1]
         for _ in range(5):
             await asyncio.sleep(1)
-            words[0] += 1
+            registers[0] += 1
         assert rig.shown.points["d/a"] == (7, "good")
         await asyncio.sleep(2.5)
         assert rig.shown.points["d/a"] == (7, "good"), "not yet"
@@ -43,9 +43,9 @@ def test_a_device_whose_counter_stands_still_has_stale_values_and_good_ones_when
         assert rig.shown.points["d/alive"] == (12, "uncertain/stale")
         assert rig.shown.points["d/s"] == (7, "uncertain/stale"), "also of its other scan classes"
         assert rig.driver.devices["d"].state == "degraded"
-        words[0] += 1
+        registers[0] += 1
         await asyncio.sleep(6)
-        words[0] += 1
+        registers[0] += 1
         await asyncio.sleep(1.1)
         assert rig.shown.points["d/a"] == (7, "good")
         assert rig.driver.devices["d"].state == "ok"
@@ -53,14 +53,16 @@ def test_a_device_whose_counter_stands_still_has_stale_values_and_good_ones_when
     driven(LINK % "" + COUNTER, script)
 
 
-def test_a_counter_that_nobody_could_read_has_not_stood_still(caplog: pytest.LogCaptureFixture) -> None:
-    """Its time begins anew when the device is back; one that stood still before is no better for it."""
+def test_unreadable_counter_does_not_count_as_stopped(caplog: pytest.LogCaptureFixture) -> None:
+    """The timer restarts when the device is back online, but a counter that had already stopped remains
+    stale.
+    """
 
     async def script(rig: Rig) -> None:
-        words = rig.plc.registers[1]
+        registers = rig.plc.registers[1]
         for _ in range(5):
             await asyncio.sleep(1)
-            words[0] += 1
+            registers[0] += 1
         await asyncio.sleep(1.5)
         rig.plc.silent = {1}
         await asyncio.sleep(20)
@@ -68,7 +70,7 @@ def test_a_counter_that_nobody_could_read_has_not_stood_still(caplog: pytest.Log
         rig.plc.silent = set()
         await until(lambda: rig.shown.points["d/a"][1] != "bad/comm-lost")
         assert rig.shown.points["d/a"] == (7, "good")
-        assert "stands still" not in caplog.text
+        assert "counter has stopped" not in caplog.text
         await asyncio.sleep(5)
         assert rig.shown.points["d/a"] == (7, "uncertain/stale")
         rig.plc.silent = {1}
@@ -80,7 +82,7 @@ def test_a_counter_that_nobody_could_read_has_not_stood_still(caplog: pytest.Log
     driven(LINK % "" + COUNTER, script)
 
 
-def test_a_heartbeat_counts_up_begins_again_and_stops_while_the_device_is_away() -> None:
+def test_heartbeat_counts_wraps_and_pauses_while_device_is_offline() -> None:
     site = (
         LINK % ""
         + """
@@ -103,12 +105,12 @@ devices:
         await asyncio.sleep(10)
         rig.plc.asked.clear()
         await asyncio.sleep(40)
-        assert rig.plc.requests(6) == [], "the device counts as gone, its wire is for the others"
+        assert rig.plc.requests(6) == [], "the device is offline, so the link is left to the others"
 
     driven(site, script)
 
 
-def test_a_coil_toggles() -> None:
+def test_heartbeat_on_a_coil_toggles() -> None:
     site = (
         LINK % ""
         + "devices: {d: {link: plc, unit: 1, heartbeat: {at: 'co:3', every: 1s},"
@@ -122,7 +124,7 @@ def test_a_coil_toggles() -> None:
     driven(site, script)
 
 
-def test_the_wait_for_an_answer_follows_what_the_device_takes() -> None:
+def test_timeout_adapts_to_the_response_time() -> None:
     site = (
         LINK % ", min_timeout: 20ms"
         + "devices: {d: {link: plc, unit: 1, tags: {a: {at: 'hr:0', type: uint16}}}}\n"
@@ -145,14 +147,14 @@ def test_the_wait_for_an_answer_follows_what_the_device_takes() -> None:
 
 
 @given(st.lists(st.one_of(st.none(), st.integers(0, 10**10)), max_size=50))
-def test_patience_stays_within_its_bounds(history: list[int | None]) -> None:
-    patience = AdaptiveTimeout(least_ns=10 * MS, most_ns=1000 * MS)
+def test_adaptive_timeout_stays_within_bounds(history: list[int | None]) -> None:
+    timeout = AdaptiveTimeout(least_ns=10 * MS, most_ns=1000 * MS)
     for took_ns in history:
         if took_ns is None:
-            patience.silent()
+            timeout.silent()
         else:
-            patience.answered(took_ns)
-        assert 10 * MS <= patience.timeout_ns <= 1000 * MS
+            timeout.answered(took_ns)
+        assert 10 * MS <= timeout.timeout_ns <= 1000 * MS
 
 
 SETPOINT = "devices: {d: {link: plc, unit: 1, tags: {sp: {at: 'hr:5', type: uint16, write: {%s}}}}}\n"
@@ -161,12 +163,12 @@ SETPOINT = "devices: {d: {link: plc, unit: 1, tags: {sp: {at: 'hr:5', type: uint
 @pytest.mark.parametrize(
     ("lost", "is_done", "outcome", "writes"),
     [
-        (1, True, "verified", 1),  # the answer was lost, not the write: it is not repeated
-        (1, False, "verified", 2),  # the write was lost, as the read-back shows: it is
+        (1, True, "verified", 1),  # only the response was lost, so the write is not retried
+        (1, False, "verified", 2),  # the read-back shows that the write was lost, so it is retried
         (9, False, "unknown", 3),
     ],
 )
-def test_a_write_is_repeated_only_when_the_value_reads_back_as_it_was(
+def test_write_is_retried_only_if_read_back_is_unchanged(
     lost: int, is_done: bool, outcome: str, writes: int
 ) -> None:
     left = [lost]
@@ -191,7 +193,7 @@ def test_a_write_is_repeated_only_when_the_value_reads_back_as_it_was(
     driven(LINK % "" + SETPOINT % "verify: readback, attempts: 3", script, plc=plc)
 
 
-def test_a_refusal_after_a_write_without_an_answer_leaves_it_unknown() -> None:
+def test_rejected_retry_of_a_timed_out_write_has_unknown_outcome() -> None:
     def reply(plc: Plc, request: Request) -> bytes:
         if request[2][0] != 6:
             return plc.answer(request)
@@ -205,15 +207,17 @@ def test_a_refusal_after_a_write_without_an_answer_leaves_it_unknown() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1.5)
         result = await rig.command("d/sp", 42, within_s=20)
-        assert result.outcome.value == "unknown", "the first one may be carried out yet"
-        assert "no answer in time; once more: " in result.reason
+        assert result.outcome.value == "unknown", "the first write may still be executed"
+        assert "the response timed out; on retry: " in result.reason
         assert "exception 2" in result.reason
 
     driven(LINK % "" + SETPOINT % "verify: readback, attempts: 3", script, plc=plc)
 
 
-def test_the_answer_to_a_repeated_request_teaches_no_wait() -> None:
-    """Karn: on a line it may be the late answer to the one before, which came quickly after the second."""
+def test_response_to_a_retry_does_not_update_the_timeout() -> None:
+    """Karn's algorithm: on a serial line it may be a late response to the first request, arriving just after
+    the retry.
+    """
     site = (
         LINK.replace("attempts: 1", "attempts: 2") % ", min_timeout: 20ms"
         + "devices: {d: {link: plc, unit: 1, tags: {a: {at: 'hr:0', type: uint16}}}}\n"
@@ -235,15 +239,15 @@ def test_the_answer_to_a_repeated_request_teaches_no_wait() -> None:
     driven(site, script, plc=plc)
 
 
-def test_what_a_frozen_counter_says_is_said_of_slow_scans_at_once() -> None:
+def test_stopped_counter_marks_slow_scans_stale_immediately() -> None:
     async def script(rig: Rig) -> None:
-        words = rig.plc.registers[1]
+        registers = rig.plc.registers[1]
         for _ in range(5):
             await asyncio.sleep(1)
-            words[0] += 1
+            registers[0] += 1
         await asyncio.sleep(5)
-        assert rig.shown.points["d/s"] == (7, "uncertain/stale"), "its own slot is in an hour"
-        words[0] += 1
+        assert rig.shown.points["d/s"] == (7, "uncertain/stale"), "its next scan is in an hour"
+        registers[0] += 1
         await asyncio.sleep(1.5)
         assert rig.shown.points["d/s"] == (7, "good")
         assert len(rig.shown.of("d/s")) == 3

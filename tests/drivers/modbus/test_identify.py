@@ -1,4 +1,4 @@
-"""Devices say who they are, where they are asked: behind their values, once for each connection."""
+"""Device identification: requested if configured, after the first values, once per connection."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OBJECTS = {0: b"Vendor", 1: b"Code", 2: b"V1", 3: b"u" * 240, 4: b"Pump 7\0\0"}
 
 
 class Speaking(Plc):
-    """Answers 43/14 and 17 as told."""
+    """A PLC with configurable responses to function codes 43/14 and 17."""
 
     def __init__(self, identification: Identity | int | None, server_id: bytes = b"") -> None:
         super().__init__(1, 2)
@@ -28,9 +28,9 @@ class Speaking(Plc):
     def respond(self, unit: int, pdu: bytes) -> bytes:
         if pdu[0] == 43:
             if isinstance(self.identification, Identity):
-                answer = self.identification.answer(pdu)
-                assert isinstance(answer, bytes)
-                return answer
+                response = self.identification.answer(pdu)
+                assert isinstance(response, bytes)
+                return response
             return bytes((0xAB, self.identification or 1))
         if pdu[0] == 17:
             return bytes((17, len(self.server_id))) + self.server_id if self.server_id else b"\x91\x01"
@@ -45,7 +45,7 @@ def identity_of(plc: Plc, *, seconds: float = 3.5) -> dict[str, str]:
     return driven(SITE, script, plc=plc).driver.devices["d"].identity
 
 
-def test_a_device_says_who_it_is_behind_its_first_values() -> None:
+def test_device_is_identified_after_its_first_values() -> None:
     plc = Speaking(Identity(OBJECTS))
     assert identity_of(plc) == {
         "VendorName": "Vendor",
@@ -58,26 +58,26 @@ def test_a_device_says_who_it_is_behind_its_first_values() -> None:
     assert [unit for _, unit, pdu in plc.asked if pdu[0] == 43] == [1, 1, 1], "one unit, one time"
 
 
-def test_one_that_refuses_is_asked_for_its_server_id() -> None:
+def test_falls_back_to_server_id_if_identification_is_rejected() -> None:
     plc = Speaking(1, b"\x09\xffgateway")
     assert identity_of(plc) == {"ServerId": "09 ff 67 61 74 65 77 61 79"}
     assert [len(plc.requests(43)), len(plc.requests(17))] == [1, 1]
 
 
-def test_one_that_refuses_both_is_left_in_peace() -> None:
+def test_no_retry_if_both_requests_are_rejected() -> None:
     plc = Speaking(1)
     assert identity_of(plc) == {}
     assert [len(plc.requests(43)), len(plc.requests(17))] == [1, 1]
 
 
-def test_silence_or_nonsense_to_the_question_does_not_harm_the_values() -> None:
+def test_missing_or_malformed_identification_does_not_affect_values() -> None:
     for nonsense in (b"", b"\x2b\x0e\x02\x09\0\0\0", b"\x2b\x0e\x02\x01\xff\0\1\0\0"):
         plc = Speaking(None)
 
-        def reply(plc: Plc, request: Request, said: bytes = nonsense) -> bytes:
+        def reply(plc: Plc, request: Request, response: bytes = nonsense) -> bytes:
             transaction, unit, pdu = request
             if pdu[0] == 43:
-                return frame(transaction, unit, said) if said else b""
+                return frame(transaction, unit, response) if response else b""
             return plc.answer(request)
 
         plc.reply = reply
@@ -92,11 +92,11 @@ def test_silence_or_nonsense_to_the_question_does_not_harm_the_values() -> None:
         assert len(plc.requests(43)) == 1
 
 
-def test_a_new_connection_may_be_another_device() -> None:
+def test_device_is_identified_again_after_reconnect() -> None:
     plc = Speaking(Identity(OBJECTS))
 
     async def script(rig: Rig) -> None:
-        await asyncio.sleep(61.5)  # connections that follow each other quickly lead to the same one
+        await asyncio.sleep(61.5)  # a quick reconnect is assumed to reach the same device
         plc.identification = Identity({**OBJECTS, 0: b"Other"})
         rig.driver.endpoint.drop("cut by the test")
         await asyncio.sleep(5)
@@ -105,7 +105,7 @@ def test_a_new_connection_may_be_another_device() -> None:
     driven(SITE, script, plc=plc)
 
 
-def test_what_is_no_text_is_shown_as_digits() -> None:
+def test_binary_identification_is_shown_as_hex() -> None:
     assert text_of(b"ABC \0") == "ABC"
     assert text_of(b"") == ""
     assert text_of(b"\xff\x01") == "ff 01"

@@ -1,4 +1,4 @@
-"""What the bytes of a block say about its values agrees with the values themselves."""
+"""Change detection on the raw bytes of a block agrees with comparing the decoded values."""
 
 from fractions import Fraction
 
@@ -36,7 +36,7 @@ def block_of(fields):
     scale=st.sampled_from([None, SCALE]),
     data=st.data(),
 )
-def test_values_are_unlike_the_last_ones_exactly_where_each_differs(kind, order, scale, data):
+def test_unlike_is_set_exactly_when_every_value_changed(kind, order, scale, data):
     read, size = block_of(fields_of(kind, 5, order=ORDERS[order], scale=scale))
     register = st.sampled_from([b"\x00\x00", b"\x00\x01", b"\x80\x00", b"\xff\xff"])
     scans = data.draw(st.lists(st.lists(register, min_size=size // 2, max_size=size // 2), min_size=2))
@@ -50,7 +50,7 @@ def test_values_are_unlike_the_last_ones_exactly_where_each_differs(kind, order,
         assert read.unlike in (None, before)
 
 
-def test_nothing_is_said_after_a_failure_or_beside_a_bad_value():
+def test_unlike_is_unset_after_a_failure_or_a_bad_value():
     read, _size = block_of(fields_of(DataType.UINT16, 2, invalid=(0xFFFF,)))
     read.take(b"\0\1\0\2")
     read.take(b"\0\3\xff\xff")
@@ -69,7 +69,7 @@ def test_nothing_is_said_after_a_failure_or_beside_a_bad_value():
     "fields",
     [
         [],
-        fields_of(DataType.FLOAT32, 2),  # 0.0 and -0.0 are one value
+        fields_of(DataType.FLOAT32, 2),  # 0.0 and -0.0 are equal
         [*fields_of(DataType.UINT16, 1), Field(type=DataType.UINT32, start=8)],
         [Field(type=DataType.UINT16, start=8)],  # a gap before it
         fields_of(DataType.UINT16, 2, bits=(0, 3)),

@@ -1,7 +1,7 @@
-"""Slaves on one RTU wire, some of them dead: what the living and commands lose by it.
+"""Slaves on one RTU line, some of them dead: the cost to the live slaves and to commands.
 
-The driver, its endpoint and its session are those of production; the wire is simulated in virtual time with
-the time of every character, the silence between frames, and slaves that take a while to answer.
+The driver, endpoint and session are production code. The line is simulated in virtual time, including
+character times, the silence between frames and the slaves' response delay.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from tests.virtual_time import now_ns, run
 
 S = 1_000_000_000
 TIMING = Timing.serial(Mode.RTU, baud=115_200, character_bits=11)
-TURNAROUND_NS = 3_000_000  # what a slave takes before its answer
-FIFO = 16  # characters that a port hands over at once
+TURNAROUND_NS = 3_000_000  # delay before a slave responds
+FIFO = 16  # characters that a port delivers at once
 LIVING, DEAD = range(1, 30), range(30, 33)
-SETTLED_NS = 10 * S  # since the start: until then the driver finds out who is dead
-START_NS = 1000 * S  # of virtual time
+SETTLED_NS = 10 * S  # since the start: time for the driver to detect the dead slaves
+START_NS = 1000 * S  # in virtual time
 
 
 class SharedWire:
-    """Living slaves, and dead ones until `back_ns`. Whoever speaks into another's frame fails the test."""
+    """A line with live slaves, and slaves that are dead until `back_ns`. A frame collision fails the test."""
 
     def __init__(
         self, back_ns: int = 1 << 63, *, dead: Collection[int] = DEAD, timing: Timing = TIMING
@@ -42,8 +42,8 @@ class SharedWire:
         self.back_ns = back_ns
         self.dead = dead
         self.timing = timing
-        self.requests: list[tuple[int, bytes]] = []  # (since the start, PDU)
-        self.first_ns: dict[int, int] = {}  # when each slave answered first, after `back_ns`
+        self.requests: list[tuple[int, bytes]] = []  # (time since the start, PDU)
+        self.first_ns: dict[int, int] = {}  # time of each slave's first response after `back_ns`
         self.network = Network(self._on_data)
         self.answered: Counter[int] = Counter()
         self.asked: Counter[int] = Counter()
@@ -61,21 +61,21 @@ class SharedWire:
         since_ns = now - START_NS
         self.asked[unit] += 1
         self.requests.append((since_ns, request))
-        heard_ns = now + len(data) * self.timing.character_ns
-        self._free_ns = heard_ns
+        received_ns = now + len(data) * self.timing.character_ns
+        self._free_ns = received_ns
         if unit in self.dead and since_ns < self.back_ns:
             return
         if since_ns >= self.back_ns:
             self.first_ns.setdefault(unit, since_ns)
         count = int.from_bytes(request[3:5], "big")
         is_write = request[0] in {6, 16}
-        answer = rtu.encode(unit, request[:5] if is_write else bytes((3, 2 * count)) + bytes(2 * count))
-        start_ns = heard_ns + TURNAROUND_NS
-        for at in range(0, len(answer), FIFO):
-            piece = answer[at : at + FIFO]
-            end_ns = start_ns + (at + len(piece)) * self.timing.character_ns
-            wire.feed_later(piece, (end_ns - now) / 1e9)
-        self._free_ns = start_ns + len(answer) * self.timing.character_ns
+        response = rtu.encode(unit, request[:5] if is_write else bytes((3, 2 * count)) + bytes(2 * count))
+        start_ns = received_ns + TURNAROUND_NS
+        for at in range(0, len(response), FIFO):
+            chunk = response[at : at + FIFO]
+            end_ns = start_ns + (at + len(chunk)) * self.timing.character_ns
+            wire.feed_later(chunk, (end_ns - now) / 1e9)
+        self._free_ns = start_ns + len(response) * self.timing.character_ns
         self.answered[unit] += since_ns >= SETTLED_NS and not is_write
 
 
@@ -87,7 +87,7 @@ def polled(
     shared: SharedWire | None = None,
     commands: Callable[[ModbusDriver], Awaitable[None]] | None = None,
 ) -> SharedWire:
-    """What happens on a wire with these slaves, ten registers each."""
+    """Poll these slaves, ten registers each, and return the line with its recorded traffic."""
     text = f"scan: {{normal: {every}}}\nlinks:\n  plc: {{driver: modbus, host: 10.0.0.1}}\ndevices:\n"
     for unit in units:
         tags = ", ".join(
@@ -101,7 +101,8 @@ def polled(
     async def main() -> None:
         wire.network.install()
         driver = make_driver(parts, sink=Shown(), clock=LoopClock())
-        driver.session = LineClientSession(mode=Mode.RTU, timing=wire.timing)  # type: ignore[misc,assignment]  # a Final
+        # a Final
+        driver.session = LineClientSession(mode=Mode.RTU, timing=wire.timing)  # type: ignore[misc,assignment]
         driver._queue._session = driver.session  # type: ignore[misc]  # as above
         task = asyncio.get_running_loop().create_task(driver.run())
         if commands is not None:
@@ -119,8 +120,8 @@ def polled(
 
 @pytest.mark.long
 @pytest.mark.parametrize("every", ["500ms", "continuous"])
-def test_three_dead_slaves_of_32_take_less_than_a_twentieth_from_the_living(every: str) -> None:
-    # 100 s hold a whole turn of asking the dead once more: each of them once.
+def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str) -> None:
+    # 100 s cover one full round of retries, one for each dead slave.
     undisturbed = polled([*LIVING], every=every, seconds=110)
     shared = polled([*LIVING, *DEAD], every=every, seconds=110)
     for unit in LIVING:
@@ -129,7 +130,7 @@ def test_three_dead_slaves_of_32_take_less_than_a_twentieth_from_the_living(ever
 
 
 @pytest.mark.long
-def test_when_one_comes_back_the_others_are_tried_at_once() -> None:
+def test_dead_slaves_are_retried_immediately_when_one_recovers() -> None:
     shared = polled([*LIVING, *DEAD], every="1s", seconds=130, shared=SharedWire(30 * S))
     back = [shared.first_ns[unit] for unit in DEAD]
     assert max(back) <= 30 * S + 91 * S
@@ -137,32 +138,32 @@ def test_when_one_comes_back_the_others_are_tried_at_once() -> None:
 
 
 def test_ten_meters_at_9600_baud_one_of_them_dead() -> None:
-    """Nine keep the pace of the wire, and a write waits for no more than the request under way."""
+    """Nine are polled at line speed, and a write waits only for the request in flight."""
     timing = Timing.serial(Mode.RTU, baud=9600, character_bits=11)
-    # A request of 8 characters, an answer of 25, and what a meter takes before it speaks.
+    # An 8-character request, a 25-character response, and the meter's response delay.
     exchange_ns = 33 * timing.character_ns + 2 * timing.silence_ns + TURNAROUND_NS
     written: list[int] = []
 
     async def write(driver: ModbusDriver) -> None:
         await asyncio.sleep(SETTLED_NS / 1e9)
         for number in range(60):
-            await asyncio.sleep(1.0007)  # at another moment of an exchange each time
-            asked_ns = now_ns()
+            await asyncio.sleep(1.0007)  # hit a different phase of an exchange each time
+            issued_ns = now_ns()
             command = Command(
                 id=f"c{number}", device=f"d{number % 9 + 1}", tag="t3", value=number, issuer="test",
-                received_ns=0, deadline_monotonic_ns=asked_ns + 5 * S,
+                received_ns=0, deadline_monotonic_ns=issued_ns + 5 * S,
             )  # fmt: skip
             result = await driver.execute(command, lambda: None)
             assert result.outcome is Outcome.SENT, result
-            written.append(asked_ns - START_NS)
+            written.append(issued_ns - START_NS)
 
     shared = SharedWire(dead={10}, timing=timing)
     polled([*range(1, 11)], every="continuous", seconds=100, shared=shared, commands=write)
     sent = [at for at, request in shared.requests if request[0] in {6, 16}]
     assert len(sent) == len(written) == 60
-    for asked_ns, sent_ns in zip(written, sent, strict=True):
-        first_ns = min(at for at, _ in shared.requests if at >= asked_ns)
-        assert first_ns == sent_ns, "something else went first"
+    for issued_ns, sent_ns in zip(written, sent, strict=True):
+        first_ns = min(at for at, _ in shared.requests if at >= issued_ns)
+        assert first_ns == sent_ns, "another request was sent first"
     possible = (100 * S - SETTLED_NS) / (9 * exchange_ns)
     for unit in range(1, 10):
         assert shared.answered[unit] >= 0.9 * possible, unit

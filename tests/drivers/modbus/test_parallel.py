@@ -1,4 +1,6 @@
-"""`max_in_flight: auto`: as many requests at once as help, and one for a device that mixes them up."""
+"""`max_in_flight: auto`: as many concurrent requests as improve throughput, and one if the device mixes them
+up.
+"""
 
 from __future__ import annotations
 
@@ -25,15 +27,15 @@ TWO_UNITS = SITE + "  e: {link: plc, unit: 2, tags: {a: {at: 'hr:0', type: uint1
 
 
 def at_once(site: str, plc: Plc, *, after_s: float = 30) -> tuple[int, Rig]:
-    """How many are allowed some time after the start."""
-    found: list[int] = []
+    """Return the in-flight limit `after_s` seconds after the start, and the rig."""
+    limits: list[int] = []
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(after_s)
-        found.append(rig.driver.session.in_flight_max)
+        limits.append(rig.driver.session.in_flight_max)
 
     rig = driven(site, script, plc=plc)
-    return found[0], rig
+    return limits[0], rig
 
 
 def assert_never_wrong(rig: Rig) -> None:
@@ -41,46 +43,46 @@ def assert_never_wrong(rig: Rig) -> None:
 
 
 def beyond(limit: int, instead: Callable[[Plc, Request], bytes]) -> Callable[[Plc, Request], bytes]:
-    """A device that does something else with more requests at once."""
+    """Return a reply function that calls `instead` when more than `limit` requests are in flight."""
     return lambda plc, request: instead(plc, request) if plc.under_way > limit else Plc.answer(plc, request)
 
 
-def test_a_device_that_works_on_many_at_once_gets_many() -> None:
+def test_concurrent_device_gets_many_requests_in_flight() -> None:
     plc = Plc(1)
     plc.delay_s = 0.005
-    found, rig = at_once(SITE, plc)
-    assert found == 8
+    in_flight_max, rig = at_once(SITE, plc)
+    assert in_flight_max == 8
     assert plc.under_way_max > 4
     assert_never_wrong(rig)
 
 
-def test_a_device_that_is_no_quicker_with_more_gets_one() -> None:
+def test_sequential_device_gets_one_request_in_flight() -> None:
     plc, free_s = Plc(1), [0.0]
 
-    def one_by_one(plc: Plc, request: Request) -> bytes:
+    def sequential(plc: Plc, request: Request) -> bytes:
         now_s = asyncio.get_running_loop().time()
         free_s[0] = max(free_s[0], now_s) + 0.005
         plc.delay_s = free_s[0] - now_s
         return Plc.answer(plc, request)
 
-    plc.reply = one_by_one
-    found, rig = at_once(SITE, plc)
-    assert found == 1
+    plc.reply = sequential
+    in_flight_max, rig = at_once(SITE, plc)
+    assert in_flight_max == 1
     assert_never_wrong(rig)
 
 
 @pytest.mark.parametrize("limit", [1, 2, 4])
-def test_beyond_its_limit_a_device_may_fall_silent(limit: int) -> None:
+def test_limit_is_found_if_device_drops_excess_requests(limit: int) -> None:
     plc = Plc(1)
     plc.delay_s = 0.005
     plc.reply = beyond(limit, lambda _plc, _request: b"")
-    found, rig = at_once(SITE, plc)
-    assert found == limit
+    in_flight_max, rig = at_once(SITE, plc)
+    assert in_flight_max == limit
     assert_never_wrong(rig)
     assert rig.shown.points["d/row1"] == (7, "good")
 
 
-def test_answers_under_the_number_of_another_request_are_noticed() -> None:
+def test_responses_with_swapped_transaction_ids_are_detected() -> None:
     plc, before = Plc(1), [0]
     plc.delay_s = 0.005
 
@@ -89,19 +91,19 @@ def test_answers_under_the_number_of_another_request_are_noticed() -> None:
         return frame(number, 1, plc.respond(1, request[2]))
 
     plc.reply = beyond(1, swapped)
-    found, rig = at_once(SITE, plc)
-    assert found == 1
+    in_flight_max, rig = at_once(SITE, plc)
+    assert in_flight_max == 1
     assert_never_wrong(rig)
 
 
-def test_several_units_behind_one_address_are_asked_one_after_the_other() -> None:
+def test_units_behind_one_address_are_polled_sequentially() -> None:
     plc = Plc(1, 2)
     plc.delay_s = 0.005
-    found, _rig = at_once(TWO_UNITS, plc)
-    assert (found, plc.under_way_max) == (1, 1)
+    in_flight_max, _rig = at_once(TWO_UNITS, plc)
+    assert (in_flight_max, plc.under_way_max) == (1, 1)
 
 
-def test_at_the_first_fault_there_is_one_and_after_an_hour_it_is_tried_again(
+def test_limit_drops_to_one_on_error_and_is_probed_again_after_an_hour(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, "drivers.modbus")

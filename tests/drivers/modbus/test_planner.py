@@ -1,4 +1,4 @@
-"""Plans are minimal, never cross what they must not, and learn every illegal address in few requests."""
+"""Read plans are minimal, respect limits and forbidden ranges, and find illegal addresses in few requests."""
 
 from __future__ import annotations
 
@@ -25,24 +25,24 @@ from drivers.modbus.wire.pdu import Table
 HR, IR, CO = Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS, Table.COILS
 
 
-def registers(*places: tuple[int, int]) -> list[WantedValue]:
-    return [WantedValue(column, HR, start, count) for column, (start, count) in enumerate(places)]
+def registers(*spans: tuple[int, int]) -> list[WantedValue]:
+    return [WantedValue(column, HR, start, count) for column, (start, count) in enumerate(spans)]
 
 
 def ranges(plan: Plan) -> list[tuple[int, int]]:
     return [(block.start, block.count) for block in plan.blocks]
 
 
-# --- laying blocks -----------------------------------------------------------------------------------------
+# --- block layout ---
 
 
-def test_neighbours_are_one_request() -> None:
+def test_adjacent_values_share_one_request() -> None:
     plan = make_plan(registers((0, 1), (1, 2), (3, 4)), Options())
     assert plan.blocks == (Block(HR, 0, 7, (0, 1, 2)),)
     assert str(plan.blocks[0].span) == "hr:0..6"
 
 
-def test_holes_are_read_in_vain_up_to_the_limit() -> None:
+def test_holes_are_bridged_up_to_max_hole() -> None:
     fields = registers((0, 1), (9, 1), (19, 1))
     assert ranges(make_plan(fields, Options(max_hole=8))) == [(0, 10), (19, 1)]
     assert ranges(make_plan(fields, Options(max_hole=9))) == [(0, 20)]
@@ -55,7 +55,7 @@ def test_a_value_is_never_split_by_the_limit() -> None:
     assert ranges(make_plan(fields, Options(max_registers=3))) == [(2 * i, 2) for i in range(100)]
 
 
-def test_an_atomic_group_is_read_in_one_request_with_all_between() -> None:
+def test_atomic_group_is_read_in_one_request_including_gaps() -> None:
     fields = [
         WantedValue(0, HR, 0, 1, "g"),
         WantedValue(1, HR, 100, 2, "g"),
@@ -66,13 +66,13 @@ def test_an_atomic_group_is_read_in_one_request_with_all_between() -> None:
     assert plan.blocks == (Block(HR, 0, 102, (0, 1, 2)), Block(HR, 110, 20, (3,)))
 
 
-def test_forbidden_ranges_are_never_read_not_even_in_vain() -> None:
+def test_forbidden_ranges_are_never_bridged() -> None:
     fields = registers((0, 1), (5, 1))
     assert ranges(make_plan(fields, Options(forbidden=(Span(HR, 3, 1),)))) == [(0, 1), (5, 1)]
     assert ranges(make_plan(fields, Options(forbidden=(Span(IR, 3, 1), Span(HR, 6, 9))))) == [(0, 6)]
 
 
-def test_tables_are_apart_and_bits_have_limits_of_their_own() -> None:
+def test_tables_are_planned_separately_and_bits_have_their_own_limit() -> None:
     fields = [WantedValue(0, HR, 0), WantedValue(1, IR, 1), *(WantedValue(2 + i, CO, i) for i in range(2001))]
     plan = make_plan(fields, Options())
     assert [(b.table, b.start, b.count) for b in plan.blocks] == [
@@ -86,7 +86,7 @@ def test_tables_are_apart_and_bits_have_limits_of_their_own() -> None:
     )
 
 
-def test_bits_of_one_register_are_one_place() -> None:
+def test_bits_of_one_register_share_one_address() -> None:
     fields = [WantedValue(bit, HR, 109) for bit in range(16)]
     assert make_plan(fields, Options()).blocks == (Block(HR, 109, 1, tuple(range(16))),)
 
@@ -98,7 +98,7 @@ def test_an_overlap_longer_than_a_request_is_cut_between_values() -> None:
     assert [column for block in plan.blocks for column in block.columns] == list(range(20))
 
 
-def test_nothing_to_read_is_no_request() -> None:
+def test_no_values_give_no_requests() -> None:
     assert make_plan([], Options()).blocks == ()
     assert cost(()) == Cost(0, 0, 0, 0, 0)
 
@@ -106,22 +106,22 @@ def test_nothing_to_read_is_no_request() -> None:
 @pytest.mark.parametrize(
     ("fields", "options", "message"),
     [
-        (registers((65535, 2)), Options(), "found beyond the table"),
-        (registers((-1, 1)), Options(), "found beyond the table"),
+        (registers((65535, 2)), Options(), "found addresses outside the table"),
+        (registers((-1, 1)), Options(), "found addresses outside the table"),
         (
             registers((0, 4)),
             Options(max_registers=3),
-            "found 4 registers that belong together, expected at most 3",
+            "found 4 registers that must be read together, expected at most 3",
         ),
         (
             registers((4, 2)),
             Options(forbidden=(Span(HR, 5, 3),)),
-            "hr:4..5: found in the forbidden range hr:5..7",
+            "hr:4..5: found an overlap with the forbidden range hr:5..7",
         ),
         (
             [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, HR, 125, 1, "g")],
             Options(),
-            "126 registers that belong together",
+            "126 registers that must be read together",
         ),
         (
             [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, IR, 1, 1, "g")],
@@ -138,14 +138,16 @@ def test_nothing_to_read_is_no_request() -> None:
         ([], Options(max_bits=0), "max_bits: found 0"),
     ],
 )
-def test_what_cannot_be_read_is_said(fields: list[WantedValue], options: Options, message: str) -> None:
+def test_unreadable_values_and_invalid_options_are_rejected(
+    fields: list[WantedValue], options: Options, message: str
+) -> None:
     with pytest.raises(ValueError, match=message):
         make_plan(fields, options)
 
 
 @st.composite
 def small_problems(draw: st.DrawFn) -> tuple[list[WantedValue], Options]:
-    """Up to eight disjoint values, some of them in groups, with forbidden places between."""
+    """Generate up to eight disjoint values with forbidden addresses between some of them."""
     fields, forbidden = [], []
     position = 0
     for column in range(draw(st.integers(0, 8))):
@@ -173,7 +175,7 @@ def is_allowed(block: list[WantedValue], options: Options) -> bool:
 
 @settings(deadline=None)  # a shared machine may stall
 @given(small_problems())
-def test_plans_are_as_short_as_the_best_of_all_partitions(problem: tuple[list[WantedValue], Options]) -> None:
+def test_plan_is_as_short_as_the_best_partition(problem: tuple[list[WantedValue], Options]) -> None:
     fields, options = problem
     plan = make_plan(fields[::-1], options)
     assert sorted(c for block in plan.blocks for c in block.columns) == [field.column for field in fields]
@@ -193,7 +195,7 @@ def test_plans_are_as_short_as_the_best_of_all_partitions(problem: tuple[list[Wa
 
 @st.composite
 def any_problem(draw: st.DrawFn) -> list[WantedValue]:
-    """Values anywhere, overlapping or not, of two tables, with groups."""
+    """Generate possibly overlapping values in two tables, some of them in groups."""
     fields = []
     for column in range(draw(st.integers(1, 40))):
         table = draw(st.sampled_from([HR, CO]))
@@ -208,7 +210,7 @@ def any_problem(draw: st.DrawFn) -> list[WantedValue]:
 
 @settings(deadline=None)  # a shared machine may stall
 @given(any_problem(), st.integers(0, 10), st.integers(13, 125))
-def test_every_field_lies_whole_in_one_block(fields: list[WantedValue], max_hole: int, limit: int) -> None:
+def test_every_field_lies_entirely_in_one_block(fields: list[WantedValue], max_hole: int, limit: int) -> None:
     plan = make_plan(fields, Options(max_hole=max_hole, max_registers=limit, max_bits=limit))
     seen: list[int] = []
     for block in plan.blocks:
@@ -237,7 +239,7 @@ LONGEST = st.sampled_from([13, 40, 2000])
 
 
 class Device:
-    """Refuses what touches an illegal item, and what is longer than it likes."""
+    """A device that rejects requests that touch an illegal address or exceed its maximum length."""
 
     def __init__(self, illegal: set[tuple[Table, int]], longest: int = 2000) -> None:
         self.illegal = illegal
@@ -251,7 +253,10 @@ class Device:
 
 
 def scan(plan: Plan, device: Device) -> tuple[Plan, set[int], bool]:
-    """One scan as a driver does it: the new plan, the columns read, whether all blocks were accepted."""
+    """Run one scan as the driver does.
+
+    Return the new plan, the columns read, and whether all blocks were accepted.
+    """
     read: set[int] = set()
     clean = True
     for block in (*plan.blocks, *plan.probes):
@@ -275,7 +280,7 @@ def learn(plan: Plan, device: Device) -> tuple[Plan, set[int]]:
     raise AssertionError("does not converge")
 
 
-def test_one_illegal_register_is_found_by_halves() -> None:
+def test_illegal_register_is_found_by_bisection() -> None:
     device = Device({(HR, 57)})
     plan, read = learn(make_plan(registers(*((2 * i, 2) for i in range(50))), Options()), device)
     assert plan.dead_columns == {28}
@@ -285,7 +290,7 @@ def test_one_illegal_register_is_found_by_halves() -> None:
     assert ranges(plan) == [(0, 56), (58, 42)]
 
 
-def test_a_refusal_costs_only_the_tag_it_is_about_while_it_is_searched() -> None:
+def test_other_tags_are_read_during_bisection() -> None:
     device = Device({(HR, 7)})
     plan = make_plan(registers(*((i, 1) for i in range(8)), (500, 1)), Options())
     plan, read, _ = scan(plan, device)
@@ -294,7 +299,7 @@ def test_a_refusal_costs_only_the_tag_it_is_about_while_it_is_searched() -> None
     assert read == {0, 1, 2, 3, 8}, "and the good half at once"
 
 
-def test_an_illegal_register_nobody_wants_becomes_a_cut() -> None:
+def test_unused_illegal_register_splits_the_block() -> None:
     device = Device({(HR, 5)})
     plan, read = learn(make_plan(registers((0, 2), (2, 2), (8, 2), (10, 2)), Options()), device)
     assert plan.dead_columns == frozenset()
@@ -302,7 +307,7 @@ def test_an_illegal_register_nobody_wants_becomes_a_cut() -> None:
     assert ranges(plan) == [(0, 4), (8, 4)]
 
 
-def test_a_device_that_refuses_long_requests_is_read_in_shorter_ones() -> None:
+def test_reads_are_shortened_if_device_rejects_long_requests() -> None:
     device = Device(set(), longest=30)
     plan, read = learn(make_plan(registers(*((i, 1) for i in range(120))), Options()), device)
     assert read == set(range(120))
@@ -310,7 +315,7 @@ def test_a_device_that_refuses_long_requests_is_read_in_shorter_ones() -> None:
     assert len(plan.blocks) <= 8
 
 
-def test_an_atomic_group_dies_as_one() -> None:
+def test_atomic_group_fails_as_a_whole() -> None:
     fields = [
         WantedValue(0, HR, 0),
         WantedValue(1, HR, 1, 1, "g"),
@@ -322,14 +327,14 @@ def test_an_atomic_group_dies_as_one() -> None:
     assert read == {0, 3}
 
 
-def test_of_overlapping_values_only_those_that_touch_the_hole_die() -> None:
+def test_only_overlapping_values_that_touch_the_hole_fail() -> None:
     fields = registers((0, 2), (0, 1), (1, 1), (2, 1))
     plan, read = learn(make_plan(fields, Options()), Device({(HR, 1)}))
     assert plan.dead_columns == {0, 2}
     assert read == {1, 3}
 
 
-def test_a_device_without_any_of_it() -> None:
+def test_plan_is_empty_if_all_addresses_are_illegal() -> None:
     plan, read = learn(
         make_plan(registers((0, 1), (1, 1), (2, 1)), Options()), Device({(HR, i) for i in range(3)})
     )
@@ -338,7 +343,7 @@ def test_a_device_without_any_of_it() -> None:
     assert plan.dead_columns == {0, 1, 2}
 
 
-def test_probes_revive_what_became_legal_and_only_that() -> None:
+def test_probes_restore_only_addresses_that_became_legal() -> None:
     device = Device({(HR, 1), (HR, 2)})
     plan, _ = learn(make_plan(registers(*((i, 1) for i in range(5))), Options(), now_ns=0), device)
     assert plan.dead_columns == {1, 2}
@@ -357,43 +362,43 @@ def test_probes_revive_what_became_legal_and_only_that() -> None:
     assert plan.probes == ()
 
 
-def test_nothing_is_due_where_nothing_was_refused() -> None:
+def test_no_probe_is_due_if_nothing_was_rejected() -> None:
     plan = make_plan(registers((0, 1)), Options())
     assert not plan.probe_due(10 * PROBE_INTERVAL_NS)
     assert plan.probe(5).probes == ()
     assert not plan.is_learning
 
 
-def test_verdicts_on_blocks_that_are_no_longer_planned_change_nothing() -> None:
+def test_results_for_outdated_blocks_are_ignored() -> None:
     plan = make_plan(registers((0, 1), (1, 1)), Options())
-    (whole,) = plan.blocks
-    halves = plan.refused(whole)
-    assert halves.refused(whole) is halves
-    assert halves.accepted(whole) is halves
-    assert plan.accepted(whole) is plan
+    (block,) = plan.blocks
+    halves = plan.refused(block)
+    assert halves.refused(block) is halves
+    assert halves.accepted(block) is halves
+    assert plan.accepted(block) is plan
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(any_problem(), st.sets(st.tuples(st.sampled_from([HR, CO]), st.integers(0, 160)), max_size=8), LONGEST)
-def test_learning_converges_reads_all_that_is_legal_and_asks_little(
+def test_learning_converges_and_reads_all_legal_values_in_few_requests(
     fields: list[WantedValue], illegal: set[tuple[Table, int]], longest: int
 ) -> None:
     device = Device(illegal, longest)
     first = make_plan(fields, Options())
     plan, read = learn(first, device)
-    sound = [atom for atom in first._atoms if not touches(atom.table, atom.start, atom.end, illegal)]
-    legal = {column for atom in sound for column in atom.columns}
+    legal_atoms = [atom for atom in first._atoms if not touches(atom.table, atom.start, atom.end, illegal)]
+    legal = {column for atom in legal_atoms for column in atom.columns}
     assert read == legal
     assert plan.dead_columns == {field.column for field in fields} - legal
     if longest == 2000:
-        # Each search ends in a culprit, after one refusal at each level.
+        # Each search finds one illegal address, with one rejection per bisection level.
         culprits = len(plan._dead) + len(plan._cuts)
         levels = math.ceil(math.log2(len(fields) + 1)) + 1
         assert refusals(first, Device(illegal)) <= culprits * levels
-    # Settled: as few requests as a plan with these holes and cuts can have, and stable.
-    again, _, clean = scan(plan, device)
+    # After convergence the plan is stable and minimal for these holes and cuts.
+    next_plan, _, clean = scan(plan, device)
     assert clean
-    assert again == plan
+    assert next_plan == plan
 
 
 def touches(table: Table, start: int, end: int, illegal: set[tuple[Table, int]]) -> bool:

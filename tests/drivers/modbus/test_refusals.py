@@ -1,4 +1,4 @@
-"""An exception in words, with the setting that reads or writes the same in another way."""
+"""Exception descriptions, including the setting that offers an alternative way to read or write."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from drivers.modbus.wire.pdu import Table
 
 
 @pytest.mark.parametrize(("table", "other"), [*zip(Table, ("di:", "co:", "ir:", "hr:"), strict=True)])
-def test_a_table_that_a_device_does_not_know_names_the_one_beside_it(table: Table, other: str) -> None:
-    said = read_refused(1, table)
-    assert said.startswith("exception 1 (illegal function")
-    assert f"; {other} in the tag's at" in said
+def test_unsupported_table_suggests_the_sibling_table(table: Table, other: str) -> None:
+    message = read_refused(1, table)
+    assert message.startswith("exception 1 (illegal function")
+    assert f"; {other} in the tag's at" in message
     assert ";" not in read_refused(4, table), "nothing in the configuration helps against that"

@@ -1,4 +1,4 @@
-"""A scan and its assembly: refusals are narrowed down in the same run, and no batch says what is not so."""
+"""Scans and batch assembly: rejected reads are bisected in the same run, and batches hold no wrong values."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ def layout(count: int) -> Layout:
 
 
 class Bench:
-    """One scan of uint16 and uint32 values in front of a device with illegal addresses."""
+    """A scan of uint16 and uint32 values against a device with illegal addresses."""
 
     def __init__(self, places: list[tuple[int, int]], *, max_hole: int, attempts: int = 1) -> None:
-        """`places`: address and registers of each value."""
+        """Create the scan. `places` holds the address and register count of each value."""
         self.fields = tuple(
             Field(type=DataType.UINT16 if count == 1 else DataType.UINT32, start=start)
             for start, count in places
         )
-        wanted = [
+        values = [
             WantedValue(column=column, table=TABLE, start=start, count=count)
             for column, (start, count) in enumerate(places)
         ]
@@ -45,7 +45,7 @@ class Bench:
         self.scan = Scan(
             device=self.device,
             layout=layout(len(places)),
-            plan=make_plan(wanted, Options(max_hole=max_hole, max_registers=20)),
+            plan=make_plan(values, Options(max_hole=max_hole, max_registers=20)),
             compile_decode=self._compile,
         )
         self.illegal: set[int] = set()
@@ -63,17 +63,17 @@ class Bench:
         return Answer(job, struct.pack(f">{count}H", *range(start, start + count)), 0)
 
     def run(self, now_ns: int, order: list[int]) -> Batch:
-        """One run; `order` picks which of the open requests is answered next."""
+        """Run the scan once. `order` selects which pending request gets the next response."""
         self.asked = 0
         jobs = self.scan.start(now_ns)
-        turn = 0
+        step = 0
         while True:
             if not jobs:
                 assert not self.scan.assembly.blocks
                 break
-            turn += 1
-            assert turn < 2000
-            job = jobs.pop(order[turn % len(order)] % len(jobs) if order else 0)
+            step += 1
+            assert step < 2000
+            job = jobs.pop(order[step % len(order)] % len(jobs) if order else 0)
             verdict = self.scan.take(job, self.answer(job), now_ns)
             jobs += verdict.now
             if verdict.is_complete:
@@ -101,10 +101,13 @@ ORDER = st.lists(st.integers(0, 20), max_size=12)
 
 @settings(deadline=None)
 @given(places=PLACES, max_hole=st.integers(0, 8), first=ILLEGAL, second=ILLEGAL, order=ORDER)
-def test_only_tags_with_an_illegal_address_are_bad_in_the_very_run_that_finds_it(
+def test_only_illegal_tags_are_bad_in_the_run_that_detects_them(
     places: list[tuple[int, int]], max_hole: int, first: set[int], second: set[int], order: list[int]
 ) -> None:
-    """Answers in any order, as with several requests in flight; then other addresses are illegal."""
+    """Responses arrive in any order, as with several requests in flight.
+
+    Then the illegal addresses change.
+    """
     bench = Bench(places, max_hole=max_hole)
     now_ns = 10 * PROBE_INTERVAL_NS
     for illegal in (set(), first, second):
@@ -116,35 +119,35 @@ def test_only_tags_with_an_illegal_address_are_bad_in_the_very_run_that_finds_it
             rows = [(value, quality) for _point, value, quality, _time in bench.run(now_ns, order).rows()]
             truth = bench.expected()
             for column, (row, expected) in enumerate(zip(rows, truth, strict=True)):
-                # What was illegal before and is legal now may stay bad until it is asked for again.
+                # An address that has become legal may stay bad until it is probed again.
                 is_remembered = row == (None, NO_SUCH) and column in bench.scan._plan.dead_columns
                 assert row == expected or is_remembered
             if run == 3:
                 refused_before = len([1 for _value, quality in rows if quality == NO_SUCH])
                 assert refused_before >= len([1 for _value, quality in truth if quality == NO_SUCH])
     bench.illegal = second
-    now_ns += 2 * PROBE_INTERVAL_NS  # an hour later everything is asked for once more
+    now_ns += 2 * PROBE_INTERVAL_NS  # after an hour every address is probed again
     for _ in range(3):
         now_ns += 10**9
         rows = [(value, quality) for _point, value, quality, _time in bench.run(now_ns, order).rows()]
     assert rows == bench.expected()
 
 
-def test_the_plan_remembers_and_asks_for_nothing_it_knows_to_be_illegal() -> None:
+def test_known_illegal_addresses_are_not_requested_again() -> None:
     bench = Bench([(n, 1) for n in range(16)], max_hole=0)
     bench.illegal = {5}
     bench.run(10**9, [])
-    assert bench.asked == 9  # the block, and halves down to the culprit: 1 + 2 * 4
+    assert bench.asked == 9  # the block, then bisection down to the illegal address: 1 + 2 * 4
     bench.run(2 * 10**9, [])
     assert bench.asked == 2  # below and above it
 
 
-def test_an_unchanged_answer_gives_the_very_same_values() -> None:
+def test_unchanged_response_returns_identical_values_object() -> None:
     bench = Bench([(0, 1), (1, 1), (40, 1)], max_hole=0)
     assert bench.run(0, []).values is bench.run(1, []).values
 
 
-def test_a_run_cut_off_by_the_link_keeps_what_was_answered_and_makes_the_rest_bad() -> None:
+def test_link_loss_keeps_received_values_and_marks_the_rest_bad() -> None:
     bench = Bench([(0, 1), (40, 1)], max_hole=0)
     first, second = bench.scan.start(0)
     bench.scan.take(first, bench.answer(first), 0)
@@ -164,41 +167,41 @@ def block(columns: tuple[int, ...], quality: int | tuple[int, ...] = q.GOOD) -> 
     return BlockRead(block=None, pdu=b"", decode=decode, columns=columns)
 
 
-def test_a_value_that_could_not_be_read_is_nothing_and_never_the_old_one() -> None:
+def test_unreadable_value_is_none_and_never_the_previous_value() -> None:
     assembly = Assembly(layout(3))
-    one, two = block((0, 1)), block((2,))
-    assembly.set_blocks([one, two], missing={})
-    one.take(b"\x01\x02")
-    two.take(b"\x03")
+    first, second = block((0, 1)), block((2,))
+    assembly.set_blocks([first, second], missing={})
+    first.take(b"\x01\x02")
+    second.take(b"\x03")
     assert assembly.batch(received_ns=0, monotonic_ns=0).values == (1, 2, 3)
-    one.fail(q.BAD | q.DEVICE_FAILURE)
+    first.fail(q.BAD | q.DEVICE_FAILURE)
     batch = assembly.batch(received_ns=0, monotonic_ns=0)
     assert batch.values == (None, None, 3)
     assert batch.quality == (q.BAD | q.DEVICE_FAILURE, q.BAD | q.DEVICE_FAILURE, q.GOOD)
-    one.take(b"\x01\x02")  # the same bytes as before the failure
+    first.take(b"\x01\x02")  # the same bytes as before the failure
     assert assembly.batch(received_ns=0, monotonic_ns=0).values == (1, 2, 3)
     lost = assembly.lost(received_ns=0, monotonic_ns=0, quality=q.BAD | q.COMM_LOST)
     assert (lost.values, lost.quality) == ((None, None, None), q.BAD | q.COMM_LOST)
 
 
-def test_columns_out_of_order_and_columns_nobody_reads() -> None:
+def test_columns_out_of_order_and_unread_columns() -> None:
     assembly = Assembly(layout(4))
-    one, two = block((3, 0)), block((1,), quality=(q.UNCERTAIN | q.OUT_OF_RANGE,))
-    assembly.set_blocks([one, two], missing={2: NO_SUCH})
-    one.take(b"\x09\x08")
-    two.take(b"\x07")
+    first, second = block((3, 0)), block((1,), quality=(q.UNCERTAIN | q.OUT_OF_RANGE,))
+    assembly.set_blocks([first, second], missing={2: NO_SUCH})
+    first.take(b"\x09\x08")
+    second.take(b"\x07")
     batch = assembly.batch(received_ns=5, monotonic_ns=6)
     assert batch.values == (8, 7, None, 9)
     assert batch.quality == (q.GOOD, q.UNCERTAIN | q.OUT_OF_RANGE, NO_SUCH, q.GOOD)
     assert (batch.received_ns, batch.monotonic_ns) == (5, 6)
 
 
-def test_one_quality_for_all_stays_one_number() -> None:
+def test_uniform_quality_stays_a_single_number() -> None:
     assembly = Assembly(layout(2))
-    one, two = block((0,)), block((1,))
-    assembly.set_blocks([one, two], missing={})
-    one.take(b"\x01")
-    two.take(b"\x02")
+    first, second = block((0,)), block((1,))
+    assembly.set_blocks([first, second], missing={})
+    first.take(b"\x01")
+    second.take(b"\x02")
     assert assembly.batch(received_ns=0, monotonic_ns=0).quality == q.GOOD
-    two.fail(q.BAD)
+    second.fail(q.BAD)
     assert assembly.batch(received_ns=0, monotonic_ns=0).quality == (q.GOOD, q.BAD)

@@ -1,4 +1,4 @@
-"""Registers made of points, against a plain model of what each address must show."""
+"""Register maps built from points, checked against the expected content of each address."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HOLDING = Table.HOLDING_REGISTERS
 
 
 class Known:
-    """A snapshot that a test changes."""
+    """A snapshot that tests can modify."""
 
     def __init__(self, count: int) -> None:
         self.change = 0
@@ -50,33 +50,33 @@ def uint16(start: int, **keys: Any) -> Field:
     return Field(type=DataType.UINT16, start=start, **keys)
 
 
-def words(found: object) -> object:
-    return list(struct.unpack(f">{len(found) // 2}H", found)) if isinstance(found, bytearray) else found
+def words(result: object) -> object:
+    return list(struct.unpack(f">{len(result) // 2}H", result)) if isinstance(result, bytearray) else result
 
 
-def test_nothing_is_shown_before_it_is_read_and_bad_is_an_exception_by_its_meaning() -> None:
-    layout, known = layout_of(2), Known(2)
+def test_unread_and_bad_values_give_the_matching_exception() -> None:
+    layout, snapshot = layout_of(2), Known(2)
     sheet = RegisterMap(HOLDING, [served(layout, 0, uint16(0)), served(layout, 1, uint16(1))])
-    gone = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
+    no_response = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
 
     def read(start: int, count: int) -> object:
-        return words(sheet.read(start, count, lambda _layout: known, 0))
+        return words(sheet.read(start, count, lambda _layout: snapshot, 0))
 
-    assert read(0, 2) is gone
-    known.show((5, 6))
+    assert read(0, 2) is no_response
+    snapshot.show((5, 6))
     assert (read(0, 2), read(1, 1), read(1, 2)) == ([5, 6], [6], ExceptionCode.ILLEGAL_DATA_ADDRESS)
-    known.show((5, None), (0, q.BAD | q.COMM_LOST))
-    assert (read(0, 1), read(0, 2)) == ([5], gone)
-    known.show((5, None), (0, q.BAD | q.INVALID))
+    snapshot.show((5, None), (0, q.BAD | q.COMM_LOST))
+    assert (read(0, 1), read(0, 2)) == ([5], no_response)
+    snapshot.show((5, None), (0, q.BAD | q.INVALID))
     assert read(1, 1) is ExceptionCode.SERVER_DEVICE_FAILURE
-    known.show((5, 70_000))
+    snapshot.show((5, 70_000))
     assert read(1, 1) is ExceptionCode.SERVER_DEVICE_FAILURE, "no register shows another number"
-    known.show((5, 8), (q.UNCERTAIN | q.OUT_OF_RANGE, 0))
+    snapshot.show((5, 8), (q.UNCERTAIN | q.OUT_OF_RANGE, 0))
     assert read(0, 2) == [5, 8], "uncertain is a value"
 
 
-def test_a_sentinel_a_held_value_and_the_register_that_tells() -> None:
-    layout, known = layout_of(2), Known(2)
+def test_sentinel_held_value_and_quality_register() -> None:
+    layout, snapshot = layout_of(2), Known(2)
     sheet = RegisterMap(
         HOLDING,
         [
@@ -91,9 +91,9 @@ def test_a_sentinel_a_held_value_and_the_register_that_tells() -> None:
         ((9, 10), q.UNCERTAIN | q.OUT_OF_RANGE),
         ((None, None), q.BAD | q.COMM_LOST),
     ):
-        known.show(values, quality)
+        snapshot.show(values, quality)
         seen.append(
-            (words(sheet.read(0, 2, lambda _: known, 0)), words(sheet.read(2, 2, lambda _: known, 0)))
+            (words(sheet.read(0, 2, lambda _: snapshot, 0)), words(sheet.read(2, 2, lambda _: snapshot, 0)))
         )
     assert seen == [
         ([0xFFFF, 2], ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND),
@@ -103,28 +103,28 @@ def test_a_sentinel_a_held_value_and_the_register_that_tells() -> None:
     ]
 
 
-def test_an_old_value_is_never_shown_as_fresh() -> None:
-    layout, known = layout_of(2), Known(2)
+def test_stale_value_is_never_served_as_fresh() -> None:
+    layout, snapshot = layout_of(2), Known(2)
     items = [served(layout, 0, uint16(0)), served(layout, 1, uint16(1), quality_at=2)]
     sheet = RegisterMap(HOLDING, items, stale_ns={layout: 100})
-    gone = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
-    known.show((5, 6))
+    no_response = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
+    snapshot.show((5, 6))
 
     def read(now_ns: int) -> tuple[object, object]:
-        look = lambda _layout: known  # noqa: E731 - twice in a line
-        return words(sheet.read(0, 1, look, now_ns)), words(sheet.read(1, 2, look, now_ns))
+        get_snapshot = lambda _layout: snapshot  # noqa: E731 - twice in a line
+        return words(sheet.read(0, 1, get_snapshot, now_ns)), words(sheet.read(1, 2, get_snapshot, now_ns))
 
     assert read(100) == ([5], [6, 0])
-    assert read(101) == (gone, [6, 1]), "nobody reads it any more: only the quality register can tell"
-    known.show((5, 6))
-    known.monotonic_ns = 150
+    assert read(101) == (no_response, [6, 1]), "no longer polled: only the quality register shows that"
+    snapshot.show((5, 6))
+    snapshot.monotonic_ns = 150
     assert read(200) == ([5], [6, 0])
-    known.show((5, 6), q.UNCERTAIN | q.STALE)
-    assert read(200) == (gone, [6, 1]), "the device answers, and its counter stands still"
+    snapshot.show((5, 6), q.UNCERTAIN | q.STALE)
+    assert read(200) == (no_response, [6, 1]), "the device responds, but its counter has stopped"
 
 
 def test_points_that_share_a_register_keep_their_bits() -> None:
-    layout, known = layout_of(3), Known(3)
+    layout, snapshot = layout_of(3), Known(3)
     fields = [
         Field(type=DataType.BOOL, start=4, bit=0),
         uint16(4, bits=(4, 7)),
@@ -134,55 +134,59 @@ def test_points_that_share_a_register_keep_their_bits() -> None:
     assert overlap(items) is None
     assert overlap([*items, served(layout, 0, uint16(3)), served(layout, 0, uint16(4))]) is not None
     sheet = RegisterMap(HOLDING, items)
-    known.show((True, 5, 0xAB))
-    assert words(sheet.read(4, 1, lambda _: known, 0)) == [0xAB51]
+    snapshot.show((True, 5, 0xAB))
+    assert words(sheet.read(4, 1, lambda _: snapshot, 0)) == [0xAB51]
 
-    def decode(one: Served, data: bytes) -> Value:
-        block = compile_block([one.field], table=HOLDING, start=one.start, count=1)
+    def decode(item: Served, data: bytes) -> Value:
+        block = compile_block([item.field], table=HOLDING, start=item.start, count=1)
         return block(data)[0][0]
 
-    def wanted(data: bytes) -> object:
-        found = sheet.writes(4, data, decode, lambda _: known, 0)
-        return [(one.point.tag, one.value) for one in found] if isinstance(found, list) else found
+    def writes_for(data: bytes) -> object:
+        writes = sheet.writes(4, data, decode, lambda _: snapshot, 0)
+        return [(change.point.tag, change.value) for change in writes] if isinstance(writes, list) else writes
 
-    assert wanted(b"\xab\x61") == [("t1", 6)], "only what changes is written"
-    assert wanted(b"\xab\x51") == []
-    known.show((False, 5, 0xAB))
-    assert wanted(b"\xab\x51") == [("t0", True)], "compared with what is now, not with what was read last"
-    known.show((None, 5, 0xAB), (q.BAD | q.COMM_LOST, 0, 0))
-    assert wanted(b"\xab\x50") == [("t0", False)], "of a device that is gone nothing is known: it is written"
+    assert writes_for(b"\xab\x61") == [("t1", 6)], "only what changes is written"
+    assert writes_for(b"\xab\x51") == []
+    snapshot.show((False, 5, 0xAB))
+    assert writes_for(b"\xab\x51") == [("t0", True)], "compared with what is now, not with what was read last"
+    snapshot.show((None, 5, 0xAB), (q.BAD | q.COMM_LOST, 0, 0))
+    assert writes_for(b"\xab\x50") == [("t0", False)], (
+        "the device is offline and its value unknown, so it is written"
+    )
 
 
-def test_what_stands_for_no_value_is_not_written_back() -> None:
-    layout, known = layout_of(2), Known(2)
+def test_sentinel_is_not_written_back() -> None:
+    layout, snapshot = layout_of(2), Known(2)
     items = [
         served(layout, 0, uint16(0), sentinel=b"\x80\x00", is_writable=True),
         served(layout, 1, uint16(1), is_writable=True),
     ]
     sheet = RegisterMap(HOLDING, items)
-    known.show((None, 7), (q.BAD | q.COMM_LOST, 0))
-    block = sheet.read(0, 2, lambda _: known, 0)
+    snapshot.show((None, 7), (q.BAD | q.COMM_LOST, 0))
+    block = sheet.read(0, 2, lambda _: snapshot, 0)
     assert block == b"\x80\x00\x00\x07"
 
     def write(data: bytes) -> object:
-        return sheet.writes(0, data, lambda _one, own: int.from_bytes(own, "big"), lambda _: known, 0)
+        return sheet.writes(0, data, lambda item, own: int.from_bytes(own, "big"), lambda _: snapshot, 0)
 
     none = write(b"\x80\x00\x00\x08")
     assert isinstance(none, list)
-    assert [one.value for one in none] == [None, 8], "which is refused, with a line in the audit file"
-    both = write(b"\x00\x05\x00\x08")
-    assert isinstance(both, list)
-    assert [one.value for one in both] == [5, 8]
+    assert [change.value for change in none] == [None, 8], "None is then rejected, with an audit record"
+    changes = write(b"\x00\x05\x00\x08")
+    assert isinstance(changes, list)
+    assert [change.value for change in changes] == [5, 8]
 
 
-def test_gaps_read_as_zero_only_where_asked() -> None:
-    layout, known = layout_of(2), Known(2)
+def test_gaps_read_as_zero_only_if_configured() -> None:
+    layout, snapshot = layout_of(2), Known(2)
     items = [served(layout, 0, uint16(10)), served(layout, 1, uint16(13))]
-    known.show((1, 2))
-    assert RegisterMap(HOLDING, items).read(10, 4, lambda _: known, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
+    snapshot.show((1, 2))
+    assert (
+        RegisterMap(HOLDING, items).read(10, 4, lambda _: snapshot, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
+    )
     filled = RegisterMap(HOLDING, items, fills_gaps=True)
-    assert words(filled.read(10, 4, lambda _: known, 0)) == [1, 0, 0, 2]
-    assert filled.read(9, 2, lambda _: known, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
+    assert words(filled.read(10, 4, lambda _: snapshot, 0)) == [1, 0, 0, 2]
+    assert filled.read(9, 2, lambda _: snapshot, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
 
 
 NUMBERS = [
@@ -197,9 +201,7 @@ NUMBERS = [
     st.sampled_from([None, Scale.from_factor(0.5, 3)]),
     st.one_of(st.integers(-(1 << 70), 1 << 70), st.floats(), st.booleans(), st.just("x")),
 )
-def test_the_quick_way_gives_the_same_bytes(
-    kind: DataType, order: Any, scale: Scale | None, value: Any
-) -> None:
+def test_compiled_packer_matches_encode(kind: DataType, order: Any, scale: Scale | None, value: Any) -> None:
     field = Field(type=kind, start=0, order=order, scale=scale)
     pack = compile_pack(field)
     try:

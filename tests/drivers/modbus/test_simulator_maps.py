@@ -1,4 +1,4 @@
-"""Every map that comes with the gateway: simulated, then read by the driver; all of it is good."""
+"""Every bundled device map is simulated and then read by the driver, with good quality for all tags."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def test_a_simulated_device_of_every_map_reads_good(name: str) -> None:
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(20)
-        wrong = {point: shown for point, shown in rig.shown.points.items() if shown[1] != "good"}
-        assert wrong == {}
+        bad_points = {point: state for point, state in rig.shown.points.items() if state[1] != "good"}
+        assert bad_points == {}
         assert len(rig.shown.points) > 5
         first = dict(rig.shown.points)
         await asyncio.sleep(30)
@@ -31,5 +31,5 @@ def test_a_simulated_device_of_every_map_reads_good(name: str) -> None:
     driven(site, script, plc=plc)
 
 
-def test_there_are_maps() -> None:
+def test_bundled_maps_exist() -> None:
     assert len(MAPS) >= 10

@@ -1,4 +1,4 @@
-"""A plant whose points are subscribed to, and clients by script, in virtual time."""
+"""A simulated plant and scripted clients for testing subscriptions in virtual time."""
 
 from collections.abc import Sequence
 
@@ -16,7 +16,7 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.image import Image
 
 MS = 1_000_000
-WALL_NS = 1_700_000_000 * 10**9  # of the monotonic clock's 0
+WALL_NS = 1_700_000_000 * 10**9  # wall-clock time at monotonic time 0
 
 
 class Plant:
@@ -41,7 +41,7 @@ class Plant:
         return BothClocks(int(self.now_ms * MS), WALL_NS + int(self.now_ms * MS))
 
     def pass_to(self, ms) -> None:
-        """Let the time pass, with every cycle at its moment."""
+        """Advance the time to `ms`, running each publishing cycle when it is due."""
         while True:
             due_ns = self.server.next_ns()
             if due_ns is None or due_ns > ms * MS:
@@ -51,11 +51,11 @@ class Plant:
         self.now_ms = ms
 
     def read(self, *values, quality=0, source_ms=None) -> None:
-        """All points were read just now."""
+        """Record a scan of all points at the current time."""
         self._put(values, None, quality, source_ms, Kind.SCAN)
 
     def report(self, column, value, *, source_ms=None, quality=0) -> None:
-        """The device says by itself that something happened."""
+        """Record an unsolicited event from the device."""
         self._put((value,), (column,), quality, source_ms, Kind.EVENT)
 
     def _put(self, values, columns, quality, source_ms, kind) -> None:
@@ -74,7 +74,10 @@ class Plant:
 
 
 class Client:
-    """Asks for publications and keeps what comes. `connected` False: its answers go nowhere."""
+    """A client that sends Publish requests and records the responses.
+
+    They are lost while `connected` is False.
+    """
 
     def __init__(self, plant, name="mes") -> None:
         self.plant = plant
@@ -107,7 +110,7 @@ class Client:
         mode=MonitoringMode.REPORTING,
         **more,
     ) -> MonitoredItem:
-        """An item whose client handle is its column."""
+        """Add a monitored item whose client handle is its column."""
         server = self.plant.server
         item = MonitoredItem(
             server.next_item_id(),
@@ -133,28 +136,34 @@ class Client:
             )
             acknowledges = ()
 
-    def _take(self, answer) -> bool:
+    def _take(self, response) -> bool:
         if not self.connected:
             return False
-        if isinstance(answer, Published):
-            self.published.append(answer)
+        if isinstance(response, Published):
+            self.published.append(response)
             self.at_ms.append(self.plant.now_ms)
         else:
-            self.faults.append(answer)
+            self.faults.append(response)
         return True
 
     @property
     def seen(self) -> list[tuple[int, object]]:
-        """(client handle, value) of everything, in order."""
-        return [(handle, value) for one in self.published for handle, value in values_of(one.message)]
+        """The (client handle, value) pairs of all notifications, in order."""
+        return [
+            (handle, value) for published in self.published for handle, value in values_of(published.message)
+        ]
 
     def values(self, handle=0) -> list[object]:
-        """Of one item."""
-        return [None if one.value is None else one.value.value for own, one in self.seen if own == handle]
+        """Return the values received for one monitored item."""
+        return [
+            None if data.value is None else data.value.value
+            for item_handle, data in self.seen
+            if item_handle == handle
+        ]
 
 
 def values_of(message):
-    """(client handle, DataValue) of each notification."""
+    """Yield the (client handle, DataValue) pair of each notification."""
     for notification in message.notifications:
         assert notification.type_id == DATA_CHANGE
         body = notification.body

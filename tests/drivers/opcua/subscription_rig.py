@@ -11,7 +11,7 @@ CURRENT_TIME = NodeId(0, 2258)
 
 
 class Client(Session):
-    """A session that keeps what it is sent."""
+    """A session that records the responses it receives."""
 
     certificate = b"of the application"
 
@@ -33,14 +33,14 @@ class Client(Session):
         return self.ask(structures.CreateSubscriptionRequest(**(settings | more)))
 
     def monitor(self, subscription, *nodes, **more):
-        """What became of each."""
-        answer = self.ask(self.items(subscription, *nodes, **more))
-        return answer if isinstance(answer, int) else answer.results
+        """Create monitored items. Return their results, or the status code of a failed request."""
+        response = self.ask(self.items(subscription, *nodes, **more))
+        return response if isinstance(response, int) else response.results
 
     def items(self, subscription, *nodes, times=2, mode=2, attribute=VALUE, index_range=None, **parameters):
-        """The request for them."""
+        """Build a CreateMonitoredItems request for `nodes`."""
         settings = {"client_handle": 7, "sampling_interval": 1000.0, "queue_size": 10, "discard_oldest": True}
-        asked = [
+        items = [
             structures.MonitoredItemCreateRequest(
                 item_to_monitor=structures.ReadValueId(
                     node_id=node, attribute_id=attribute, index_range=index_range
@@ -51,16 +51,18 @@ class Client(Session):
             for node in nodes
         ]
         return structures.CreateMonitoredItemsRequest(
-            subscription_id=subscription, timestamps_to_return=times, items_to_create=asked
+            subscription_id=subscription, timestamps_to_return=times, items_to_create=items
         )
 
     def publish(self, *acknowledged, timeout=0):
-        """Its answer is in `answers` when it comes."""
+        """Send a Publish request. The response is appended to `answers` when it arrives."""
         request = structures.PublishRequest(
             request_header=structures.RequestHeader(timeout_hint=timeout),
             subscription_acknowledgements=[
-                structures.SubscriptionAcknowledgement(subscription_id=one, sequence_number=number)
-                for one, number in acknowledged
+                structures.SubscriptionAcknowledgement(
+                    subscription_id=subscription_id, sequence_number=number
+                )
+                for subscription_id, number in acknowledged
             ],
         )
         now_ns = self.site.clock.wall_ns()
@@ -68,12 +70,12 @@ class Client(Session):
 
     @property
     def values(self):
-        """Of all answers, decoded as a client does."""
+        """The values of all Publish responses, decoded as a client would."""
         return [
             value.value.value
-            for answer in self.answers
-            if isinstance(answer, structures.PublishResponse)
-            for _, value in values_of(_Message(answer.notification_message))
+            for response in self.answers
+            if isinstance(response, structures.PublishResponse)
+            for _, value in values_of(_Message(response.notification_message))
         ]
 
 
@@ -86,10 +88,10 @@ def pass_time(site, seconds):
     for _ in range(seconds):
         site.clock.now_ns += S
         site.server.look_at_timers()
-        for one in site.server._sets:
-            due_ns = one.next_timer_ns()
+        for timer_set in site.server._sets:
+            due_ns = timer_set.next_timer_ns()
             if due_ns is not None and due_ns <= site.clock.monotonic_ns():
-                one.tick(site.clock.monotonic_ns())
+                timer_set.tick(site.clock.monotonic_ns())
 
 
 TEXT = SITE.replace("driver: opcua", "driver: opcua, security: none, anonymous: operator")
@@ -112,10 +114,10 @@ class Plant(AttachedServer):
         self.site.clock = self.clock
 
     def subscriber(self, *, lifetime=100):
-        """With the session that it began."""
+        """Return a logged-in client that has subscribed to `press-1/temp`."""
         client = self.connect()
         client.log_in()
-        made = client.ask(
+        created = client.ask(
             structures.CreateSubscriptionRequest(
                 requested_publishing_interval=1000.0,
                 requested_lifetime_count=lifetime,
@@ -129,13 +131,13 @@ class Plant(AttachedServer):
             requested_parameters=structures.MonitoringParameters(queue_size=100),
         )
         request = structures.CreateMonitoredItemsRequest(
-            subscription_id=made.subscription_id, timestamps_to_return=2, items_to_create=[item]
+            subscription_id=created.subscription_id, timestamps_to_return=2, items_to_create=[item]
         )
         assert client.ask(request).results[0].status_code == 0
         return client
 
     def again(self, lost):
-        """The client of a lost connection, with its session on another one."""
+        """Reconnect the client `lost` and activate its session on the new connection."""
         client = self.connect()
         client.client.token, client.client.server_nonce = lost.client.token, lost.client.server_nonce
         assert not isinstance(client.ask(client.client.activate_session()), int)
@@ -146,4 +148,8 @@ class Plant(AttachedServer):
 
 
 def publish(client, times=1):
-    return [one for _ in range(times) for one in client.say(client.client.ask(structures.PublishRequest()))]
+    return [
+        response
+        for _ in range(times)
+        for response in client.say(client.client.ask(structures.PublishRequest()))
+    ]

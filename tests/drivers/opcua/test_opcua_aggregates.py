@@ -1,4 +1,6 @@
-"""Monitored items with an AggregateFilter: each interval once, as the history would have it."""
+"""Monitored items with an AggregateFilter report each interval once, with the same value as a
+history read.
+"""
 
 import pytest
 
@@ -17,7 +19,7 @@ TEMP = "press-1/temp"
 
 
 class Watching:
-    """One item of `press-1/temp`, which is read each second."""
+    """A monitored item on `press-1/temp`, which is scanned every second."""
 
     def __init__(self, folder, aggregate, every=10.0, start=NOW, **more):
         self.site = ServedSite(folder)
@@ -29,14 +31,14 @@ class Watching:
         self.result = self.watch(aggregate, every, start, **more)
 
     def watch(self, aggregate, every=10.0, start=NOW, node=TEMP, **more):
-        asked = structures.AggregateFilter(
+        aggregate_filter = structures.AggregateFilter(
             start_time=start, aggregate_type=aggregate, processing_interval=every * 1000.0
         )
         node = point(node) if isinstance(node, str) else node
-        return self.client.monitor(self.subscription, node, filter=asked, **more)[0]
+        return self.client.monitor(self.subscription, node, filter=aggregate_filter, **more)[0]
 
     def read(self, *values, name=TEMP):
-        """One a second; None is bad."""
+        """Record one value per second. None stands for a bad value."""
         for value in values:
             pass_time(self.site, 1)
             self.site.put(name, value, q.BAD | q.COMM_LOST if value is None else q.GOOD)
@@ -46,14 +48,14 @@ class Watching:
     def told(self):
         return [
             value
-            for answer in self.client.answers
-            if isinstance(answer, structures.PublishResponse)
-            for _, value in values_of(_Message(answer.notification_message))
+            for response in self.client.answers
+            if isinstance(response, structures.PublishResponse)
+            for _, value in values_of(_Message(response.notification_message))
         ]
 
     @property
     def values(self):
-        return [one.value and one.value.value for one in self.told]
+        return [data.value and data.value.value for data in self.told]
 
 
 @pytest.mark.parametrize(
@@ -69,11 +71,11 @@ class Watching:
         (TIME_AVERAGE, [4.4, 14.5]),
     ],
 )
-def test_each_interval_is_told_once_when_it_is_over(tmp_path, aggregate, expected):
+def test_each_interval_is_reported_once_when_it_ends(tmp_path, aggregate, expected):
     watching = Watching(tmp_path, aggregate)
     watching.read(*map(float, range(1, 30)))
     assert watching.values == expected
-    ends = [(one.server_time_ns - NOW) / S for one in watching.told]
+    ends = [(data.server_time_ns - NOW) / S for data in watching.told]
     assert ends == [10.0, 20.0]
 
 
@@ -83,7 +85,7 @@ def test_an_unchanged_value_counts_as_often_as_it_is_read(tmp_path):
     assert watching.values == [10.0]
 
 
-def test_what_was_revised_is_said(tmp_path):
+def test_filter_result_has_revised_parameters(tmp_path):
     start = NOW - 25 * S - S // 2
     revised = Watching(tmp_path, AVERAGE, 10.0, start).result.filter_result
     assert revised.revised_start_time == start + 30 * S  # the next of the client's own boundaries
@@ -99,21 +101,21 @@ def test_an_interval_is_never_shorter_than_the_scan(tmp_path):
     )
 
 
-def test_bad_values_are_left_out_and_doubted(tmp_path):
+def test_bad_values_are_excluded_and_make_result_uncertain(tmp_path):
     watching = Watching(tmp_path, AVERAGE)
     watching.read(*[10.0] * 5, None, *[20.0] * 5)
-    (found,) = watching.told
-    assert found.value.value == pytest.approx((5 * 10 + 3 * 20) / 8)
-    assert found.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
+    (result,) = watching.told
+    assert result.value.value == pytest.approx((5 * 10 + 3 * 20) / 8)
+    assert result.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
 
 
-def test_an_interval_without_a_good_value_has_none(tmp_path):
+def test_interval_without_good_value_is_bad_no_data(tmp_path):
     watching = Watching(tmp_path, MAXIMUM)
     watching.read(None, *[None] * 10)
-    assert [one.status for one in watching.told] == [StatusCode.BadNoData]
+    assert [data.status for data in watching.told] == [StatusCode.BadNoData]
 
 
-def test_a_time_in_which_it_was_disabled_is_doubted(tmp_path):
+def test_interval_with_disabled_period_is_uncertain(tmp_path):
     watching = Watching(tmp_path, AVERAGE)
     watching.read(*[10.0] * 5)
     for mode in (0, 2):
@@ -125,12 +127,12 @@ def test_a_time_in_which_it_was_disabled_is_doubted(tmp_path):
         assert watching.client.ask(request).results == [0]
         watching.read(*[10.0] * 2)
     watching.read(*[10.0] * 5)
-    (found,) = watching.told
-    assert found.value.value == 10.0
-    assert found.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
+    (result,) = watching.told
+    assert result.value.value == 10.0
+    assert result.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
 
 
-def test_a_clock_that_is_set_neither_floods_nor_stops_it(tmp_path):
+def test_clock_step_neither_floods_nor_stops_notifications(tmp_path):
     watching = Watching(tmp_path, COUNT, queue_size=3)
     watching.read(*[1.0] * 11)
     watching.site.clock.now_ns += 86_400 * S
@@ -143,18 +145,20 @@ def test_a_clock_that_is_set_neither_floods_nor_stops_it(tmp_path):
     assert len(watching.told) >= before + 2
 
 
-def test_another_filter_and_back(tmp_path):
+def test_switching_to_data_change_filter_and_back(tmp_path):
     watching = Watching(tmp_path, COUNT)
-    plain = structures.DataChangeFilter(trigger=1)
-    again = structures.AggregateFilter(start_time=NOW, aggregate_type=MAXIMUM, processing_interval=5000.0)
+    change_filter = structures.DataChangeFilter(trigger=1)
+    aggregate_filter = structures.AggregateFilter(
+        start_time=NOW, aggregate_type=MAXIMUM, processing_interval=5000.0
+    )
     watching.read(1.0, 2.0)
-    for asked in (plain, again):
+    for item_filter in (change_filter, aggregate_filter):
         request = structures.ModifyMonitoredItemsRequest(
             subscription_id=watching.subscription,
             items_to_modify=[
                 structures.MonitoredItemModifyRequest(
                     monitored_item_id=watching.result.monitored_item_id,
-                    requested_parameters=structures.MonitoringParameters(filter=asked, queue_size=10),
+                    requested_parameters=structures.MonitoringParameters(filter=item_filter, queue_size=10),
                 )
             ],
         )
@@ -177,12 +181,12 @@ def test_another_filter_and_back(tmp_path):
         (AVERAGE, 1.0, CURRENT_TIME, StatusCode.BadFilterNotAllowed),
     ],
 )
-def test_what_makes_no_sense_is_refused(tmp_path, aggregate, every, node, status):
+def test_invalid_aggregate_filter_is_rejected(tmp_path, aggregate, every, node, status):
     watching = Watching(tmp_path, AVERAGE)
     assert watching.watch(aggregate, every, node=node).status_code == status
 
 
-def test_a_tag_that_a_reload_takes_away_has_no_data(tmp_path):
+def test_tag_removed_by_reload_has_no_data(tmp_path):
     watching = Watching(tmp_path, AVERAGE)
     watching.read(*[1.0] * 11)
     watching.site.reload('{"press-2/*": {}}')

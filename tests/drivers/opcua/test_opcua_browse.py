@@ -1,4 +1,4 @@
-"""The address space: what clients find, by which references, and page by page."""
+"""Browsing the address space: nodes, references and paging."""
 
 import pytest
 from click.testing import CliRunner
@@ -39,34 +39,34 @@ def site(tmp_path_factory):
     return ServedSite(tmp_path_factory.mktemp("site"))
 
 
-def test_the_way_from_objects_to_a_tag(site):
+def test_path_from_objects_folder_to_tag(site):
     assert site.names(OBJECTS, reference_type_id=ORGANIZES) == ["Server", "plant"]
     assert site.names(point("/"), reference_type_id=ORGANIZES) == ["lamp", "press-1", "press-2"]
-    assert site.names(point("press-1"), reference_type_id=HAS_COMPONENT) == [  # tags as they are read
+    assert site.names(point("press-1"), reference_type_id=HAS_COMPONENT) == [  # tags in scan order
         "run", "temp", "sp", "mode", "name", "count", "Write", "ReadDiagnostics"
     ]  # fmt: skip
     assert site.names(point("press-1/temp"), reference_type_id=HAS_PROPERTY) == [
         "EURange",
         "EngineeringUnits",
     ]
-    found = site.path(
+    result = site.path(
         OBJECTS,
         QualifiedName(1, "plant"),
         QualifiedName(1, "press-1"),
         QualifiedName(1, "temp"),
         QualifiedName(0, "EURange"),
     )
-    assert [one.target_id.node_id for one in found.targets] == [point("press-1/temp/EURange")]
+    assert [target.target_id.node_id for target in result.targets] == [point("press-1/temp/EURange")]
 
 
-def test_each_reference_is_there_from_both_ends(site):
+def test_every_reference_has_its_inverse(site):
     todo, seen = [NodeId(0, 84)], {}
     while todo:
         node = todo.pop()
         if node not in seen:
             seen[node] = {
-                (one.reference_type_id, one.is_forward, one.node_id.node_id)
-                for one in site.browse(
+                (reference.reference_type_id, reference.is_forward, reference.node_id.node_id)
+                for reference in site.browse(
                     node, reference_type_id=NodeId(0, 33), browse_direction=BOTH
                 ).references
             }
@@ -81,12 +81,14 @@ def test_each_reference_is_there_from_both_ends(site):
     assert lonely == []
 
 
-def test_every_found_node_says_what_it_was_found_as(site):
+def test_reference_descriptions_match_node_attributes(site):
     for node in (OBJECTS, NodeId(0, 2253), point("press-1"), point("press-1/mode"), point("map:press")):
-        for one in site.browse(node, browse_direction=BOTH).references:
-            target = one.node_id.node_id
-            assert site.read(target, attribute=AttributeId.NODE_CLASS)[0].value.value == one.node_class
-            assert site.read(target, attribute=AttributeId.BROWSE_NAME)[0].value.value == one.browse_name
+        for reference in site.browse(node, browse_direction=BOTH).references:
+            target = reference.node_id.node_id
+            assert site.read(target, attribute=AttributeId.NODE_CLASS)[0].value.value == reference.node_class
+            assert (
+                site.read(target, attribute=AttributeId.BROWSE_NAME)[0].value.value == reference.browse_name
+            )
 
 
 def test_devices_have_their_map_as_type(site):
@@ -105,9 +107,9 @@ def test_masks_and_directions(site):
     assert site.names(point("press-1"), browse_direction=INVERSE) == ["plant"]
     assert site.names(point("press-1/temp"), node_class_mask=16) == ["AnalogItemType"]
     assert site.names(point("press-1"), reference_type_id=NodeId(0, 33), include_subtypes=False) == []
-    (one, *_) = site.browse(point("press-1"), result_mask=0, reference_type_id=HAS_COMPONENT).references
-    assert one == structures.ReferenceDescription(node_id=one.node_id)
-    assert one.node_id.node_id == point("press-1/run")
+    (reference, *_) = site.browse(point("press-1"), result_mask=0, reference_type_id=HAS_COMPONENT).references
+    assert reference == structures.ReferenceDescription(node_id=reference.node_id)
+    assert reference.node_id.node_id == point("press-1/run")
 
 
 @pytest.mark.parametrize(
@@ -120,26 +122,26 @@ def test_masks_and_directions(site):
         ({"reference_type_id": NodeId(0, 85)}, StatusCode.BadReferenceTypeIdInvalid),
     ],
 )
-def test_a_wrong_question_gets_its_status(site, asked, status):
+def test_invalid_browse_request_returns_status(site, asked, status):
     assert site.browse(**({"node": OBJECTS} | asked)).status_code == status
 
 
-def test_pages_are_the_whole(site):
+def test_pages_add_up_to_full_result(site):
     session, device = Session(), point("press-1")
-    whole = site.browse(device).references
+    all_references = site.browse(device).references
     page = site.browse(device, session=session, most=1)
-    found = list(page.references)
+    paged = list(page.references)
     while page.continuation_point:
         request = structures.BrowseNextRequest(continuation_points=[page.continuation_point])
         (page,) = site.ask(request, session).results
         assert len(page.references) == 1
-        found += page.references
-    assert found == list(whole)
-    assert len(found) == 9
+        paged += page.references
+    assert paged == list(all_references)
+    assert len(paged) == 9
 
 
 @reaches("drivers.opcua.browsing.CONTINUATION_POINTS_MAX")
-def test_continuation_points_are_released_limited_and_of_one_session(site):
+def test_continuation_points_are_released_limited_and_per_session(site):
     session, other = Session(), Session()
     first = site.browse(OBJECTS, session=session, most=1).continuation_point
     request = structures.BrowseNextRequest(continuation_points=[first])
@@ -151,7 +153,7 @@ def test_continuation_points_are_released_limited_and_of_one_session(site):
     assert results == [0] * 16 + [StatusCode.BadNoContinuationPoints]
 
 
-def test_paths_that_lead_nowhere(site):
+def test_unresolvable_browse_paths(site):
     assert (
         site.path(OBJECTS, QualifiedName(1, "plant"), QualifiedName(0, "press-1")).status_code
         == StatusCode.BadNoMatch
@@ -164,21 +166,21 @@ def test_paths_that_lead_nowhere(site):
     assert site.path(NodeId(3, 3), QualifiedName(0, "x")).status_code == StatusCode.BadNodeIdUnknown
 
 
-def test_only_what_is_exposed_is_there(tmp_path):
+def test_only_exposed_points_have_nodes(tmp_path):
     site = ServedSite(tmp_path, '{"press-1/temp": {}, "press-2/count": {expr: value / 60}}')
     assert site.server.points == 2
     assert site.names(point("/"), reference_type_id=ORGANIZES) == ["press-1", "press-2"]
     assert site.names(point("press-2"), node_class_mask=2) == ["count"]
     unknown = site.read(point("press-1/sp"), point("lamp"), point("lamp/on"))
-    assert [one.status for one in unknown] == [StatusCode.BadNodeIdUnknown] * 3
+    assert [result.status for result in unknown] == [StatusCode.BadNodeIdUnknown] * 3
 
 
 @pytest.mark.long
-def test_a_very_long_answer_comes_in_turns_and_has_an_end(tmp_path):
+def test_large_response_is_sliced_and_bounded(tmp_path):
     site = ServedSite(tmp_path, '{"*/*": {}}', MANY)
     device = structures.BrowseDescription(node_id=point("d"), result_mask=63, include_subtypes=True)
-    answer = site.ask(structures.BrowseRequest(nodes_to_browse=[device] * 20))
-    counts = [(one.status_code, len(one.references)) for one in answer.results]
+    response = site.ask(structures.BrowseRequest(nodes_to_browse=[device] * 20))
+    counts = [(result.status_code, len(result.references)) for result in response.results]
     assert counts[:10] == [(0, 1000)] * 10
     assert counts[10:] == [(StatusCode.BadNoContinuationPoints, 0)] * 10
     names = [QualifiedName(1, "plant"), QualifiedName(1, "d"), QualifiedName(1, "t1400")]
@@ -191,8 +193,8 @@ def test_a_very_long_answer_comes_in_turns_and_has_an_end(tmp_path):
     path = structures.BrowsePath(
         starting_node=OBJECTS, relative_path=structures.RelativePath(elements=elements)
     )
-    answer = site.ask(structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path] * 1000))
-    assert {one.targets[0].target_id.node_id for one in answer.results} == {point("d/t1400")}
+    response = site.ask(structures.TranslateBrowsePathsToNodeIdsRequest(browse_paths=[path] * 1000))
+    assert {result.targets[0].target_id.node_id for result in response.results} == {point("d/t1400")}
 
 
 def test_registered_nodes_keep_their_names(site):
@@ -211,19 +213,19 @@ def test_registered_nodes_keep_their_names(site):
     ],
 )  # fmt: skip
 def test_units_have_their_code(unit, code):
-    found = engineering_units(unit)
-    assert found.unit_id == int.from_bytes(code.encode(), "big")
-    assert found.display_name.text == unit
-    assert found.namespace_uri == "http://www.opcfoundation.org/UA/units/un/cefact"
+    units = engineering_units(unit)
+    assert units.unit_id == int.from_bytes(code.encode(), "big")
+    assert units.display_name.text == unit
+    assert units.namespace_uri == "http://www.opcfoundation.org/UA/units/un/cefact"
 
 
 def test_a_unit_without_a_code_keeps_its_text():
-    found = engineering_units("boxes/shift")
-    assert (found.unit_id, found.display_name.text, found.namespace_uri) == (-1, "boxes/shift", None)
+    units = engineering_units("boxes/shift")
+    assert (units.unit_id, units.display_name.text, units.namespace_uri) == (-1, "boxes/shift", None)
 
 
-def test_two_results_for_one_node_are_refused(tmp_path):
-    with pytest.raises(ConfigErrors, match="two results of `expr`"):
+def test_two_expressions_for_one_node_are_rejected(tmp_path):
+    with pytest.raises(ConfigErrors, match="two different `expr` results"):
         ServedSite(
             tmp_path, '{"press-1/count": {expr: value / 60}, "press-*/count": {expr: value * 2}}', SITE
         )
@@ -233,19 +235,19 @@ def test_explain_and_the_signal_list_name_the_node(tmp_path):
     points = '{"*/*": {}, "*/sp": {write: true}, "*/count": {expr: value / 60}}'
     (tmp_path / "gateway.yaml").write_text(SITE % points)
 
-    def run(*words: str) -> list[str]:
-        found = CliRunner().invoke(cli, [*words, str(tmp_path)], catch_exceptions=False)
-        return found.output.splitlines()
+    def run(*args: str) -> list[str]:
+        result = CliRunner().invoke(cli, [*args, str(tmp_path)], catch_exceptions=False)
+        return result.output.splitlines()
 
-    shown = [line for line in run("explain", "--value", "20", "press-1/sp") if "server" in line]
-    assert [line.split() for line in shown] == [["server", "20.0", "mes/ns=1;s=press-1/sp"]]
-    shown = [line for line in run("explain", "--value", "120", "press-1/count") if "server" in line]
-    assert [line.split()[1:3] for line in shown] == [["2.0", "mes/ns=1;s=press-1/count,"]]
+    server_lines = [line for line in run("explain", "--value", "20", "press-1/sp") if "server" in line]
+    assert [line.split() for line in server_lines] == [["server", "20.0", "mes/ns=1;s=press-1/sp"]]
+    server_lines = [line for line in run("explain", "--value", "120", "press-1/count") if "server" in line]
+    assert [line.split()[1:3] for line in server_lines] == [["2.0", "mes/ns=1;s=press-1/count,"]]
     rows = [row for row in run("points") if row.startswith("press-1/temp")]
     assert [row.rpartition(",")[2] for row in rows] == ["ns=1;s=press-1/temp"]
 
 
-def test_clients_find_the_aggregates_that_the_server_has(site):
+def test_supported_aggregates_can_be_browsed(site):
     for folder in (NodeId(0, 2997), NodeId(0, 11201)):
         assert {"Average", "Minimum", "Count"} <= {*site.names(folder, reference_type_id=ORGANIZES)}
     assert site.names(NodeId(0, 2342), reference_type_id=ORGANIZES, browse_direction=INVERSE) == [
@@ -254,24 +256,26 @@ def test_clients_find_the_aggregates_that_the_server_has(site):
     ]
 
 
-def test_every_value_has_a_type_that_each_client_decodes(site):
-    """A structure of our own would need a client that reads its definition first."""
+def test_every_variable_has_a_standard_data_type(site):
+    """A custom structure would require the client to read its definition first."""
     seen, waiting = set(), [point("/")]
     while waiting:
         node = waiting.pop()
-        for one in site.browse(node, reference_type_id=HIERARCHICAL, browse_direction=FORWARD).references:
-            target = one.node_id.node_id
+        for reference in site.browse(
+            node, reference_type_id=HIERARCHICAL, browse_direction=FORWARD
+        ).references:
+            target = reference.node_id.node_id
             if target.namespace and target not in seen:
                 seen.add(target)
                 waiting.append(target)
-                if one.node_class == structures.NodeClass.VARIABLE:
+                if reference.node_class == structures.NodeClass.VARIABLE:
                     (data_type,) = site.read(target, attribute=AttributeId.DATA_TYPE)
                     assert data_type.value.value.namespace == 0
     assert point("press-1/temp/EURange") in seen
 
 
-def test_a_path_to_a_tag_looks_at_no_other_tag(site, monkeypatch):
-    """A device may have very many, and clients ask for the path of each."""
+def test_path_lookup_does_not_scan_other_tags(site, monkeypatch):
+    """A device can have many tags, and clients resolve the path of each one."""
     monkeypatch.setattr(type(site.parts.nodes.points), "of_device", None)
-    found = site.path(OBJECTS, *[QualifiedName(1, name) for name in ("plant", "press-1", "temp")])
-    assert found.targets[0].target_id.node_id == point("press-1/temp")
+    result = site.path(OBJECTS, *[QualifiedName(1, name) for name in ("plant", "press-1", "temp")])
+    assert result.targets[0].target_id.node_id == point("press-1/temp")

@@ -1,4 +1,4 @@
-"""Methods: their nodes, the check of arguments, and what they do."""
+"""Methods: their nodes, argument validation and effects."""
 
 import pytest
 
@@ -46,7 +46,7 @@ def commands(site):
     return [(f"{device}/{tag}", value) for device, tag, value, _ in site.commands.seen]
 
 
-def test_a_method_writes_in_order_and_returns_what_it_works_out(tmp_path):
+def test_method_writes_in_order_and_returns_computed_outputs(tmp_path):
     site = served(tmp_path)
     result = call(site, "press-1/start()", Variant(DOUBLE, 40.0), Variant(INT32, 2))
     assert (result.status_code, result.output_arguments) == (
@@ -73,7 +73,7 @@ def test_arguments_are_checked_before_anything_runs(tmp_path, arguments, status,
     assert site.commands.seen == []
 
 
-def test_the_first_command_that_fails_ends_a_method(tmp_path):
+def test_method_stops_at_first_failed_command(tmp_path):
     site = served(tmp_path)
     site.commands.result = {"outcome": Outcome.REJECTED, "cause": RefusalCause.OFFLINE}
     result = call(site, "press-1/start()", Variant(DOUBLE, 40.0), Variant(INT32, 2))
@@ -81,7 +81,7 @@ def test_the_first_command_that_fails_ends_a_method(tmp_path):
     assert len(site.commands.seen) == 1
 
 
-def test_what_cannot_be_worked_out_changes_nothing(tmp_path):
+def test_evaluation_error_returns_out_of_range(tmp_path):
     site = served(tmp_path)
     assert call(site, "press-1/divide()", Variant(DOUBLE, 0.0)).status_code == StatusCode.BadOutOfRange
     assert call(site, "press-1/divide()", Variant(DOUBLE, 2.0)).output_arguments == [Variant(DOUBLE, 0.5)]
@@ -103,69 +103,74 @@ def test_methods_are_nodes_of_their_device_with_their_arguments(tmp_path):
     assert methods <= set(site.names(point("press-1")))
     assert site.names(point("press-1/start()")) == ["InputArguments", "OutputArguments"]
     (value,) = site.read(point("press-1/start()/InputArguments"))
-    arguments = [structures.decode_extension(one) for one in value.value.value]
-    assert [(one.name, one.data_type, one.value_rank) for one in arguments] == [
+    arguments = [structures.decode_extension(encoded) for encoded in value.value.value]
+    assert [(argument.name, argument.data_type, argument.value_rank) for argument in arguments] == [
         ("temperature", NodeId(0, 11), -1),
         ("program", NodeId(0, 6), -1),
     ]
-    assert [one.value.value for one in site.read(point("press-1/start()"), attribute=21)] == [True]
+    assert [data.value.value for data in site.read(point("press-1/start()"), attribute=21)] == [True]
     (unknown,) = site.read(point("press-1/stop()"), attribute=1)
     assert unknown.status == StatusCode.BadNodeIdUnknown
 
 
-def test_every_device_can_be_written_with_an_outcome(tmp_path):
+def test_every_device_has_write_method_that_returns_outcome(tmp_path):
     site = served(tmp_path)
     result = call(site, "press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
     assert (result.status_code, result.output_arguments) == (0, [Variant(STRING, "verified")])
     assert commands(site) == [("press-1/sp", 12.0)]
-    for tag, value, each in (
+    for tag, value, argument_results in (
         ("sp", Variant(INT32, 12), [0, StatusCode.BadTypeMismatch]),
         ("temp", Variant(DOUBLE, 12.0), [StatusCode.BadNotWritable, 0]),
         ("nothing", Variant(DOUBLE, 12.0), [StatusCode.BadNotFound, 0]),
     ):
         result = call(site, "press-1/Write()", Variant(STRING, tag), value)
-        assert (result.status_code, result.input_argument_results) == (INVALID, each)
+        assert (result.status_code, result.input_argument_results) == (INVALID, argument_results)
 
 
 def test_a_written_value_is_verified_once_it_is_read(tmp_path, monkeypatch):
     monkeypatch.setattr(ready, "VERIFY_S", 0.1)
     site = served(tmp_path)
     site.commands.result = {"outcome": Outcome.SENT}
-    asked = ("press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
-    assert call(site, *asked).output_arguments == [Variant(STRING, "sent")]
+    arguments = ("press-1/Write()", Variant(STRING, "sp"), Variant(DOUBLE, 12.0))
+    assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")]
     site.put("press-1/sp", 12.0)
-    assert call(site, *asked).output_arguments == [Variant(STRING, "verified")]
+    assert call(site, *arguments).output_arguments == [Variant(STRING, "verified")]
     site.clock.now_ns += 1
-    assert call(site, *asked).output_arguments == [Variant(STRING, "sent")], "it was read before"
+    assert call(site, *arguments).output_arguments == [Variant(STRING, "sent")], (
+        "the value was read before the write"
+    )
 
 
-def test_every_device_says_how_it_is(tmp_path):
+def test_every_device_has_read_diagnostics_method(tmp_path):
     site = served(tmp_path)
     site.put("press-1/temp", 20.0)
     result = call(site, "press-1/ReadDiagnostics()", role=Role.VIEWER)
-    assert [one.value for one in result.output_arguments] == ["", 1, 0, 5]
+    assert [argument.value for argument in result.output_arguments] == ["", 1, 0, 5]
 
 
-def test_a_method_that_breaks_its_promise_is_our_fault_and_logged(tmp_path, monkeypatch, caplog):
+def test_undeclared_method_output_is_logged_as_internal_error(tmp_path, monkeypatch, caplog):
     async def diagnose(self, device):
         return Result(outputs=[Variant(DOUBLE, 1.0)])
 
     monkeypatch.setattr(ready.ReadyMethods, "_diagnose", diagnose)
     assert call(served(tmp_path), "press-1/ReadDiagnostics()").status_code == StatusCode.BadInternalError
-    assert "something else than it promises" in caplog.text
+    assert "does not match its declared outputs" in caplog.text
 
 
 @pytest.mark.parametrize(
     ("method", "expected"),
     [
-        ("press-9/go: {}", "a device that the server shows"),
-        ("press-1/temp: {}", "another name than that of a tag"),
-        ("press-1/go: {writes: {press-1/temp: 1}}", "a tag with write"),
-        ("press-1/go: {writes: {press-1/mode: 1.5}}", "a whole number"),
-        ("press-1/go: {returns: {x: y + 1}}", "the name 'y'.*a constant, as there are no arguments"),
+        ("press-9/go: {}", "where the server exposes the device"),
+        ("press-1/temp: {}", "a name that no tag of the device has"),
+        ("press-1/go: {writes: {press-1/temp: 1}}", "a writable tag"),
+        ("press-1/go: {writes: {press-1/mode: 1.5}}", "an integer"),
+        (
+            "press-1/go: {returns: {x: y + 1}}",
+            "the name 'y'.*a constant, because the method has no arguments",
+        ),
     ],
 )
-def test_a_method_that_cannot_work_is_refused_with_its_place(tmp_path, method, expected):
+def test_invalid_method_is_rejected_with_line_number(tmp_path, method, expected):
     text = TEXT.partition("    methods:\n")[0] + f"    methods:\n      {method}\n"
     with pytest.raises(ConfigErrors, match=rf"gateway\.yaml:24:.*{expected}"):
         served(tmp_path, text)

@@ -1,4 +1,4 @@
-"""Device maps of OPC UA machines can be tried, and their cases run through the driver."""
+"""The test cases of OPC UA device maps run through the driver."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ cases:
     example: computed
     given: {}
     command: {tag: sp, value: 21}
-    refused: it has the type
+    refused: to determine the type
   - name: a wrong one
     example: computed
     given: {/Temp: "01 0B 0000000000003540"}
@@ -34,9 +34,9 @@ cases:
 """
 
 
-def test_cases_have_data_values_as_octets(tmp_path):
+def test_cases_give_data_values_as_bytes(tmp_path):
     (tmp_path / "press.yaml").write_text(MAP)
-    trial = try_map(load_map(tmp_path / "press.yaml"))
-    (fault,) = run_cases(trial)
-    assert (fault.case, fault.found) == ("a wrong one", "temp = 21.0, good")
-    assert [name for name in untested(trial) if name != "sp"] == []
+    dry_run = try_map(load_map(tmp_path / "press.yaml"))
+    (failure,) = run_cases(dry_run)
+    assert (failure.case, failure.found) == ("a wrong one", "temp = 21.0, good")
+    assert [name for name in untested(dry_run) if name != "sp"] == []

@@ -1,4 +1,4 @@
-"""Whose certificates are taken, what the others are told, and our own that stays."""
+"""Trusting and rejecting client certificates, and persisting the application certificate."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def folder(tmp_path: Path) -> CertificateFolder:
 
 
 def status_of(folder: CertificateFolder, sent: bytes, now_ns: int | None = WALL_NS) -> StatusCode | None:
-    """None: it may come in."""
+    """Return the status code of the rejection, or None if the certificate is accepted."""
     try:
         folder.check(sent, now_ns)
     except ChannelError as error:
@@ -43,42 +43,44 @@ def status_of(folder: CertificateFolder, sent: bytes, now_ns: int | None = WALL_
 
 
 def authority(name: str, issuer: str = "") -> x509.Certificate:
-    """One that may sign others."""
+    """Return a CA certificate."""
     return signed(name, issuer or name, is_authority=True)
 
 
 def signed(name: str, issuer: str, *, is_authority: bool = False, signs: bool = True) -> x509.Certificate:
-    names = [x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, one)]) for one in (name, issuer)]
-    begin = datetime.datetime.fromtimestamp(WALL_NS / 1e9, datetime.UTC)
+    names = [
+        x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]) for common_name in (name, issuer)
+    ]
+    start = datetime.datetime.fromtimestamp(WALL_NS / 1e9, datetime.UTC)
     usage = x509.KeyUsage(signs, signs, signs, signs, False, is_authority, is_authority, False, False)
     return (
         x509.CertificateBuilder(names[1], names[0], key_of(name).public_key(), 7)
-        .not_valid_before(begin)
-        .not_valid_after(begin + datetime.timedelta(days=400))
+        .not_valid_before(start)
+        .not_valid_after(start + datetime.timedelta(days=400))
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         .add_extension(usage, critical=True)
         .sign(key_of(issuer), hashes.SHA256())
     )
 
 
-def test_our_own_is_made_once_and_stays(folder):
+def test_own_certificate_is_created_once(folder):
     first = folder.open_identity("urn:gw", ["gw.local", "10.0.0.9"], WALL_NS)
-    again = folder.open_identity("urn:other", ["elsewhere"], WALL_NS + 30 * YEAR_NS)
-    assert again.certificate == first.certificate
+    reopened = folder.open_identity("urn:other", ["elsewhere"], WALL_NS + 30 * YEAR_NS)
+    assert reopened.certificate == first.certificate
     certificate = x509.load_der_x509_certificate(first.certificate)
     assert application_uris(certificate) == ["urn:gw"]
     assert 19 * YEAR_NS < first.ends_ns - WALL_NS < 20 * YEAR_NS
     assert (folder.folder / "own/key.pem").stat().st_mode & 0o777 == 0o600
 
 
-def test_a_certificate_for_another_uri_is_kept_and_told(folder, caplog):
+def test_certificate_for_another_uri_is_kept_and_logged(folder, caplog):
     folder.open_identity("urn:gw", [], WALL_NS)
     caplog.clear()
     folder.open_identity("urn:renamed", [], WALL_NS)
     assert [record.server for record in caplog.records] == ["urn:renamed"]
 
 
-def test_a_machine_that_starts_in_1970_has_a_certificate_for_today(folder):
+def test_certificate_created_with_clock_at_1970_is_valid_today(folder):
     identity = folder.open_identity("urn:gw", [], 0)
     certificate = x509.load_der_x509_certificate(identity.certificate)
     assert certificate.not_valid_before_utc.timestamp() * 1e9 < WALL_NS < identity.ends_ns - 19 * YEAR_NS
@@ -91,20 +93,22 @@ def test_a_new_certificate_is_for_the_addresses_of_the_machine():
     assert own_names("10.1.2.3") == [name, "10.1.2.3"]
 
 
-def test_a_key_of_another_certificate_is_no_identity(folder):
+def test_mismatched_or_missing_key_is_an_error(folder):
     folder.open_identity("urn:gw", [], WALL_NS)
     pem = key_of("other").private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     (folder.folder / "own/key.pem").write_bytes(pem)
     with pytest.raises(ConfigError, match="restore both together"):
         folder.open_identity("urn:gw", [], WALL_NS)
     (folder.folder / "own/key.pem").unlink()
-    with pytest.raises(ConfigError, match=r"key\.pem is not there: a backup has it only with --with-secrets"):
+    with pytest.raises(
+        ConfigError, match=r"key\.pem is missing: a backup includes it only if made with --with-secrets"
+    ):
         folder.open_identity("urn:gw", [], WALL_NS)
     folder.retire()
     folder.open_identity("urn:gw", [], WALL_NS)
 
 
-def test_who_was_rejected_comes_in_once_somebody_moves_the_file(folder):
+def test_rejected_client_is_accepted_after_moving_file_to_trusted(folder):
     client = der(certificate_of("client"))
     assert status_of(folder, client) == StatusCode.BadCertificateUntrusted
     assert status_of(folder, client) == StatusCode.BadCertificateUntrusted
@@ -117,38 +121,39 @@ def test_who_was_rejected_comes_in_once_somebody_moves_the_file(folder):
 
 
 @reaches("drivers.opcua.certificates.REJECTED_MAX")
-def test_only_so_many_rejected_ones_are_kept(folder):
+def test_number_of_rejected_certificates_is_limited(folder):
     key = key_of("client")
     for number in range(REJECTED_MAX + 5):
         status_of(folder, der(make_certificate(key, "urn:x", [f"host-{number}"], WALL_NS)))
     assert len(list((folder.folder / "rejected").iterdir())) == REJECTED_MAX
 
 
-def test_a_trusted_authority_brings_its_clients(folder):
+def test_certificates_issued_by_trusted_ca_are_accepted(folder):
     root, between, client = authority("root"), authority("plant", "root"), signed("client", "plant")
     (folder.folder / "trusted/root.pem").write_bytes(root.public_bytes(PEM))
     assert status_of(folder, der(client)) == StatusCode.BadCertificateUntrusted
-    assert status_of(folder, der(client) + der(between)) is None  # the client sends what connects them
+    # the client sends the intermediate certificate
+    assert status_of(folder, der(client) + der(between)) is None
     (folder.folder / "issuers/plant.der").write_bytes(der(between))
     assert status_of(folder, der(client)) is None
     assert status_of(folder, der(signed("client", "stranger"))) == StatusCode.BadCertificateUntrusted
 
 
-def test_who_calls_himself_an_issuer_is_none(folder):
+def test_issuer_without_ca_flag_is_not_trusted(folder):
     (folder.folder / "trusted/root.der").write_bytes(der(signed("root", "root")))
     assert status_of(folder, der(signed("client", "root"))) == StatusCode.BadCertificateUntrusted
 
 
-def test_a_revoked_certificate_stays_out(folder):
+def test_revoked_certificate_is_rejected(folder):
     root, client = authority("root"), signed("client", "root")
     (folder.folder / "trusted/root.der").write_bytes(der(root))
     assert status_of(folder, der(client)) is None
-    begin = datetime.datetime.fromtimestamp(WALL_NS / 1e9, datetime.UTC)
-    revoked = x509.RevokedCertificateBuilder(7).revocation_date(begin).build()
+    start = datetime.datetime.fromtimestamp(WALL_NS / 1e9, datetime.UTC)
+    revoked = x509.RevokedCertificateBuilder(7).revocation_date(start).build()
     revocations = (
         x509.CertificateRevocationListBuilder(root.subject, revoked_certificates=[revoked])
-        .last_update(begin)
-        .next_update(begin + datetime.timedelta(days=9))
+        .last_update(start)
+        .next_update(start + datetime.timedelta(days=9))
         .sign(key_of("root"), hashes.SHA256())
     )
     (folder.folder / "trusted/root.crl").write_bytes(revocations.public_bytes(PEM))
@@ -164,61 +169,61 @@ def test_a_revoked_certificate_stays_out(folder):
         (b"no certificate at all", StatusCode.BadCertificateInvalid),
     ],
 )
-def test_no_certificate_at_all_has_its_status(folder, sent, status):
+def test_malformed_certificate_is_rejected(folder, sent, status):
     assert status_of(folder, sent) == status
 
 
-def test_time_use_and_key_are_looked_at(folder):
+def test_validity_period_key_usage_and_key_size_are_checked(folder):
     client = certificate_of("client")
     (folder.folder / "trusted/client.der").write_bytes(der(client))
     for now_ns in (WALL_NS - YEAR_NS, WALL_NS + 21 * YEAR_NS):
         assert status_of(folder, der(client), now_ns) == StatusCode.BadCertificateTimeInvalid
-    assert status_of(folder, der(client), None) is None  # nobody knows the time
+    assert status_of(folder, der(client), None) is None  # the current time is unknown
     only_reads = signed("client", "client", signs=False)
     assert status_of(folder, der(only_reads)) == StatusCode.BadCertificateUseNotAllowed
     small = make_certificate(key_of("small", 1024), CLIENT_URI, [], WALL_NS)
     assert status_of(folder, der(small)) == StatusCode.BadCertificatePolicyCheckFailed
 
 
-def test_files_that_are_no_certificates_are_told_and_left_alone(folder, caplog):
+def test_invalid_certificate_files_are_logged_and_ignored(folder, caplog):
     (folder.folder / "trusted/notes.der").write_text("call Eve")
     (folder.folder / "trusted/readme.txt").write_text("hello")
     assert status_of(folder, der(certificate_of("client"))) == StatusCode.BadCertificateUntrusted
-    assert [record.message for record in caplog.records] == ["no certificate"]
+    assert [record.message for record in caplog.records] == ["invalid certificate file"]
 
 
-def run(*words: str) -> str:
-    """`gateway opcua …`."""
-    result = CliRunner().invoke(opcua, words)
+def run(*args: str) -> str:
+    """Run `gateway opcua` with these arguments and return its output."""
+    result = CliRunner().invoke(opcua, args)
     assert result.exception is None, result.output
     return result.output
 
 
-def test_people_trust_clients_and_renew_with_commands(tmp_path, caplog):
-    home = tmp_path / "opcua" / "mes"
-    folder = CertificateFolder(home)
+def test_trust_and_renew_commands(tmp_path, caplog):
+    link_dir = tmp_path / "opcua" / "mes"
+    folder = CertificateFolder(link_dir)
     old = folder.open_identity("urn:gw", ["gw.local", "10.0.0.9"], WALL_NS)
     client = der(certificate_of("client"))
     assert status_of(folder, client) == StatusCode.BadCertificateUntrusted
     state = ("--state", str(tmp_path))
-    shown = run("certificates", *state)
-    assert [line.split()[0] for line in shown.splitlines()] == ["own", "rejected"]
-    assert not [one for one in caplog.records if one.levelname != "INFO"], (
+    output = run("certificates", *state)
+    assert [line.split()[0] for line in output.splitlines()] == ["own", "rejected"]
+    assert not [record for record in caplog.records if record.levelname != "INFO"], (
         "the own key is no wrong certificate"
     )
-    assert shown.splitlines()[1].endswith(CLIENT_URI)
+    assert output.splitlines()[1].endswith(CLIENT_URI)
     run("trust", "client.test", *state, "--link", "mes")
     assert status_of(folder, client) is None
-    with pytest.raises(GatewayError, match="0 rejected certificates have 'x' in their names"):
+    with pytest.raises(GatewayError, match="0 rejected certificates matching 'x'"):
         CliRunner().invoke(opcua, ["trust", "x", *state], catch_exceptions=False)
-    (home / "trusted/notes.der").write_text("call Eve")
-    assert f"{home}/trusted/notes.der is no certificate: " in run("certificates", *state)
+    (link_dir / "trusted/notes.der").write_text("call Eve")
+    assert f"{link_dir}/trusted/notes.der is not a valid certificate: " in run("certificates", *state)
     CertificateFolder(tmp_path / "opcua" / "press").open_identity("urn:gw:press", ["gw.local"], WALL_NS)
     heads = [line for line in run("certificates", *state).splitlines() if line.endswith(":")]
     assert heads == ["mes:", "press:"]
-    with pytest.raises(GatewayError, match=r"several links \(mes, press\): name one with --link"):
+    with pytest.raises(GatewayError, match=r"several links \(mes, press\): select one with --link"):
         CliRunner().invoke(opcua, ["renew", "--yes", *state], catch_exceptions=False)
     run("renew", "--yes", "--link", "mes", *state)
     new = folder.open_identity("urn:gw", ["gw.local"], WALL_NS)
     assert new.certificate != old.certificate
-    assert (home / "own/certificate.der.old").read_bytes() == old.certificate
+    assert (link_dir / "own/certificate.der.old").read_bytes() == old.certificate

@@ -1,4 +1,4 @@
-"""The channel in no time: greeting, tokens, numbers, signatures, and every way to break them."""
+"""The secure channel without I/O: handshake, tokens, sequence numbers, signatures and protocol violations."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ def test_messages_of_any_length_go_both_ways(uri, mode):
 
 
 @pytest.mark.parametrize(("uri", "mode"), WAYS, ids=NAMES)
-def test_octet_by_octet_is_the_same(uri, mode):
+def test_messages_can_arrive_byte_by_byte(uri, mode):
     client, server = client_of(uri, mode), Server()
-    answers = talk(client, server, *(bytes((one,)) for one in client.hello() + client.open()))
-    assert len(answers) == 2
-    talk(client, server, *(bytes((one,)) for one in client.ask(read())))
+    responses = talk(client, server, *(bytes((byte,)) for byte in client.hello() + client.open()))
+    assert len(responses) == 2
+    talk(client, server, *(bytes((byte,)) for byte in client.ask(read())))
     assert len(server.events) == 1
 
 
@@ -63,36 +63,36 @@ def test_octet_by_octet_is_the_same(uri, mode):
 @pytest.mark.parametrize("bits", [(3072, 2048), (2048, 3072), (3072, 3072)])
 @pytest.mark.parametrize("uri", POLICIES)
 def test_long_keys_have_longer_padding(uri, bits):
-    ours, theirs = bits
+    server_bits, client_bits = bits
     client = ScriptedClient(
-        policy_uri=uri, mode=SecurityMode.SIGN, server=certificate_of("server", ours), bits=theirs
+        policy_uri=uri, mode=SecurityMode.SIGN, server=certificate_of("server", server_bits), bits=client_bits
     )
-    server = Server(bits=ours)
+    server = Server(bits=server_bits)
     assert len(talk(client, server, client.hello(), client.open())) == 2
 
 
 def test_buffers_are_the_smaller_of_both_sides():
     client, server = client_of(), Server()
-    (answer,) = talk(client, server, client.hello(Sizes(10_000, 9_000, 50_000, 3)))
-    assert answer.sizes[:2] == (9_000, 10_000)
+    (response,) = talk(client, server, client.hello(Sizes(10_000, 9_000, 50_000, 3)))
+    assert response.sizes[:2] == (9_000, 10_000)
     assert server.channel.endpoint_url == URL
     talk(client, server, client.open())
     server.channel.send(1, bytes(20_000))
     assert [len(chunk) <= 10_000 for chunk in server.channel.to_send(0)] == [True] * 3
     assert server.channel.response_size_max == 50_000
     for size in (50_001, 30_000):  # too long, too many chunks
-        with pytest.raises(ValueError, match="more than the other side takes"):
+        with pytest.raises(ValueError, match="exceeds the peer's limit"):
             server.channel.send(1, bytes(size))
 
 
 # Tokens
 
 
-def test_a_renewed_token_is_used_once_the_client_does():
+def test_server_uses_renewed_token_after_client_does():
     client, server = opened(*WAYS[2])
     old = client.conversation.token
     renewal = client.open(renew=True)
-    late = client.ask(read())  # with the old token, on its way when the new one is made
+    late = client.ask(read())  # uses the old token, and is in flight when the new one is issued
     server.events += server.channel.receive(renewal + late, 0)
     before = server.channel.to_send(0)
     server.channel.send(5, structures.encode(read()))
@@ -109,7 +109,7 @@ def token_of(chunk: bytes) -> int:
     return int(struct.unpack_from("<I", chunk, 12)[0])
 
 
-def test_tokens_are_renewed_for_ever_and_few_are_kept():
+def test_repeated_renewal_keeps_few_tokens():
     client, server = opened(*WAYS[2])
     for count in range(50):
         now_ns = count * SECOND
@@ -130,13 +130,13 @@ def test_a_token_that_is_not_renewed_ends_the_channel():
     assert failed.status == StatusCode.BadSecureChannelTokenUnknown
 
 
-def test_an_expired_token_is_refused():
+def test_expired_token_is_rejected():
     client, server = opened(*WAYS[2])
     talk(client, server, client.ask(read()), now_ns=76 * SECOND)
-    assert client.errors == ["BadSecureChannelTokenUnknown: the security token 1 has expired"]
+    assert client.errors == ["BadSecureChannelTokenUnknown: security token 1 has expired"]
 
 
-def test_who_opens_no_channel_may_go():
+def test_client_that_opens_no_channel_times_out():
     server = Server()
     assert server.channel.to_send(5) == []
     assert server.channel.deadline_ns() == OPEN_NS + 5
@@ -144,13 +144,13 @@ def test_who_opens_no_channel_may_go():
     assert failed.status == StatusCode.BadTimeout
 
 
-# Numbers
+# Sequence numbers
 
 
 def test_sequence_numbers_wrap():
     client, server = opened(*WAYS[2])
-    for one in (client.conversation, server.channel.conversation):
-        one._sent = one._received = WRAP_AFTER - 1
+    for conversation in (client.conversation, server.channel.conversation):
+        conversation._sent = conversation._received = WRAP_AFTER - 1
     for _ in range(4):
         talk(client, server, client.ask(read()))
         server.channel.send(5, structures.encode(read()))
@@ -168,21 +168,21 @@ def test_a_repeated_message_ends_the_channel():
     assert server.channel.receive(client.ask(read()), 0) == []
 
 
-# What is wrong
+# Protocol violations
 
 
 @pytest.mark.parametrize(("uri", "mode"), WAYS[1:], ids=NAMES[1:])
-def test_a_changed_octet_is_noticed_anywhere(uri, mode):
+def test_modified_byte_is_detected_at_any_offset(uri, mode):
     length = len(opened(uri, mode)[0].ask(read()))
-    for place in {16, 24, length // 2, length - 33, length - 1}:
+    for offset in {16, 24, length // 2, length - 33, length - 1}:
         client, server = opened(uri, mode)
         message = bytearray(client.ask(read()))
-        message[place] ^= 1
+        message[offset] ^= 1
         talk(client, server, bytes(message))
         assert [event.status for event in server.events] == [StatusCode.BadSecurityChecksFailed]
 
 
-def test_a_stranger_is_told_so():
+def test_untrusted_client_receives_error():
     client, server = client_of(*WAYS[1], name="stranger"), Server()
     talk(client, server, client.hello(), client.open())
     assert client.errors == ["BadCertificateUntrusted: a stranger"]
@@ -243,7 +243,7 @@ def _other_request_within(client: ScriptedClient) -> bytes:
         (lambda _client: b"ACKF\x08\0\0\0", StatusCode.BadTcpMessageTypeInvalid),
     ],
 )
-def test_a_broken_rule_has_its_status(say, status):
+def test_protocol_violation_returns_status(say, status):
     client, server = opened(*WAYS[2])
     talk(client, server, say(client))
     assert [event.status for event in server.events] == [status]
@@ -251,7 +251,7 @@ def test_a_broken_rule_has_its_status(say, status):
 
 
 @pytest.mark.parametrize("first", ["open", "ask"])
-def test_nothing_comes_before_the_hello(first):
+def test_hello_must_be_first_message(first):
     client, server = client_of(), Server()
     other = opened()[0]
     talk(client, server, client.open() if first == "open" else other.ask(read()))
@@ -259,22 +259,22 @@ def test_nothing_comes_before_the_hello(first):
 
 
 @reaches("drivers.opcua.channel.STRANGER_SIZE_MAX")
-def test_strangers_send_short_messages_only():
+def test_message_size_is_limited_for_unauthenticated_clients():
     client, server = client_of(), Server()
     talk(client, server, client.hello(), client.open())
     talk(client, server, client.ask(read(STRANGER_SIZE_MAX)))
     assert client.errors[0].startswith("BadTcpMessageTooLarge")
 
 
-def test_nobody_makes_the_server_decrypt_for_long():
+def test_oversized_open_secure_channel_message_is_rejected():
     client, server = client_of(*WAYS[2]), Server()
     long = structures.RequestHeader(audit_entry_id="x" * 40_000)
     talk(client, server, client.hello(), client.open(request_header=long))
-    assert client.errors[0].startswith("BadTcpMessageTooLarge: an OpenSecureChannel message of 48")
+    assert client.errors[0].startswith("BadTcpMessageTooLarge: OpenSecureChannel message too large: 48")
 
 
 @reaches("drivers.opcua.server.MESSAGE_SIZE_MAX")
-def test_chunks_without_end_are_cut_off():
+def test_endless_chunks_are_rejected():
     client, server = opened(message_size_max=100_000)
     endless = client.conversation.send(MESSAGE, 5, bytes(3_000_000))[:-1]
     talk(client, server, b"".join(endless))
@@ -283,7 +283,7 @@ def test_chunks_without_end_are_cut_off():
     assert (conversation._parts, conversation._size) == ([], 0)
 
 
-def test_empty_chunks_have_an_end_too():
+def test_number_of_empty_chunks_is_limited():
     client, server = opened(message_size_max=100_000)
     conversation = client.conversation
     assert conversation.token is not None
@@ -294,7 +294,7 @@ def test_empty_chunks_have_an_end_too():
     assert server.channel.conversation._parts == []
 
 
-def test_a_message_that_the_client_gives_up_is_forgotten():
+def test_aborted_message_is_discarded():
     client, server = opened()
     first, *_ = client.conversation.send(MESSAGE, 5, bytes(200_000))
     client.conversation._sent = 2
@@ -304,14 +304,14 @@ def test_a_message_that_the_client_gives_up_is_forgotten():
     assert [type(event) for event in server.events] == [Request]
 
 
-def test_a_closed_channel_is_told():
+def test_closing_channel_emits_event():
     client, server = opened(*WAYS[2])
     talk(client, server, client.close())
     assert server.events == [Closed()]
     assert server.channel.deadline_ns() is None
 
 
-def test_a_failure_is_said_once():
+def test_failure_is_sent_once():
     server = Server()
     assert server.channel.fail(StatusCode.BadShutdown, "bye") == Failed(StatusCode.BadShutdown, "bye")
     server.channel.fail(StatusCode.BadShutdown, "bye")

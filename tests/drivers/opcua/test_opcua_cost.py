@@ -1,4 +1,4 @@
-"""A notification costs a tenth of what asyncua's server needs for it, at most."""
+"""A notification costs at most a tenth of what it costs in asyncua's server."""
 
 import pytest
 
@@ -13,7 +13,7 @@ RATIO_MAX = 0.1
 @pytest.mark.timeout(300)
 def test_a_notification_costs_a_tenth_of_asyncuas():
     require("asyncua")
-    theirs = measure("asyncua", 300)
-    ours = measure("ours", 1000)
-    assert ours.notifications > theirs.notifications > 0
-    assert ours.us < RATIO_MAX * theirs.us
+    asyncua_result = measure("asyncua", 300)
+    gateway_result = measure("ours", 1000)
+    assert gateway_result.notifications > asyncua_result.notifications > 0
+    assert gateway_result.us < RATIO_MAX * asyncua_result.us

@@ -1,4 +1,4 @@
-"""Crowds at a real port: who floods the server costs it little, and a client that works goes on."""
+"""A connection flood on a real port costs the server little and does not disturb an active client."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from tests.drivers.opcua.scripted_client import ScriptedClient
 from tests.patience import patience
 
 ATTEMPTS = 1000
-AT_ONCE = 100  # the kernel holds so many
+AT_ONCE = 100  # the size of the kernel's accept queue
 
 
 class SocketClient:
-    """A scripted client at a real port."""
+    """A scripted client on a real socket."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.client = ScriptedClient()
@@ -29,12 +29,12 @@ class SocketClient:
         self._writer = writer
 
     async def say(self, octets: bytes) -> Any:
-        """The answer."""
+        """Send `octets` and return the response."""
         self._writer.write(octets)
         async with asyncio.timeout(patience(5)):
-            while not (answers := self.client.take(await self._reader.read(65_536))):
+            while not (responses := self.client.take(await self._reader.read(65_536))):
                 assert not self._reader.at_eof(), self.client.errors
-        return answers[0]
+        return responses[0]
 
     async def read(self) -> object:
         request = structures.ReadRequest(nodes_to_read=[structures.ReadValueId(attribute_id=13)])
@@ -45,24 +45,24 @@ class SocketClient:
 async def logged_in(server: OpcUaServer) -> AsyncIterator[SocketClient]:
     assert server.listener.bound is not None
     reader, writer = await asyncio.open_connection(*server.listener.bound)
-    one = SocketClient(reader, writer)
-    await one.say(one.client.hello())
-    await one.say(one.client.open())
-    one.client.created(await one.say(one.client.ask(one.client.create_session())))
-    await one.say(one.client.ask(one.client.activate_session()))
+    client = SocketClient(reader, writer)
+    await client.say(client.client.hello())
+    await client.say(client.client.open())
+    client.client.created(await client.say(client.client.ask(client.client.create_session())))
+    await client.say(client.client.ask(client.client.activate_session()))
     try:
-        yield one
+        yield client
     finally:
         writer.close()
 
 
-async def attempt(server: OpcUaServer, said: bytes) -> asyncio.StreamWriter | None:
-    """One connection of a flood. Who gets an answer stays."""
+async def attempt(server: OpcUaServer, data: bytes) -> asyncio.StreamWriter | None:
+    """Open one connection of a flood. It stays open if the server responds."""
     assert server.listener.bound is not None
     with suppress(OSError):
         reader, writer = await asyncio.open_connection(*server.listener.bound)
         try:
-            writer.write(said)
+            writer.write(data)
             async with asyncio.timeout(patience(10)):
                 if await reader.read(100):
                     return writer
@@ -73,26 +73,26 @@ async def attempt(server: OpcUaServer, said: bytes) -> asyncio.StreamWriter | No
 
 
 @pytest.mark.long
-def test_a_thousand_attempts_to_connect_disturb_nobody(tmp_path, caplog):
-    """They come as quickly as they can be made."""
+def test_thousand_connection_attempts_do_not_disturb_active_client(tmp_path, caplog):
+    """The attempts are made as fast as possible."""
     kinds = (ScriptedClient().hello(), b"GET / HTTP/1.1\r\n\r\n")
 
     async def scenario() -> None:
         async with running(tmp_path, Reading()) as server, logged_in(server) as working:
-            answered: list[asyncio.StreamWriter] = []
+            accepted: list[asyncio.StreamWriter] = []
             for _ in range(ATTEMPTS // AT_ONCE):
                 flood = [attempt(server, kinds[number % 2]) for number in range(AT_ONCE)]
-                *found, value = await asyncio.gather(*flood, working.read())
-                answered += filter(None, found)
+                *writers, value = await asyncio.gather(*flood, working.read())
+                accepted += filter(None, writers)
                 assert value == VALUE
                 assert len(server.listener.connections) <= CONNECTIONS_MAX
-            assert len(answered) >= CONNECTIONS_MAX - 1
-            assert 0 < server.levels()[0].lost <= ATTEMPTS - len(answered)
-            for writer in answered:
+            assert len(accepted) >= CONNECTIONS_MAX - 1
+            assert 0 < server.levels()[0].lost <= ATTEMPTS - len(accepted)
+            for writer in accepted:
                 writer.close()
             await until(lambda: len(server.listener.connections) < CONNECTIONS_MAX)
             async with logged_in(server) as another:
                 assert await another.read() == VALUE
 
     asyncio.run(scenario())
-    assert len(caplog.records) < 10, "one line for a host and a reason"
+    assert len(caplog.records) < 10, "one log line per host and reason"

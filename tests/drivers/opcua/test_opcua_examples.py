@@ -1,4 +1,4 @@
-"""What users copy works: the sample and every example of the README."""
+"""The sample configuration and every example in the README compile."""
 
 import re
 from pathlib import Path
@@ -10,14 +10,14 @@ from tests.config.kinds import kinds
 HERE = Path(__file__).parents[3] / "drivers" / "opcua"
 
 
-def test_the_sample_can_be_planned():
+def test_sample_compiles():
     assert compile_site(load(HERE / "sample.yaml", kinds())).servers
 
 
-def test_the_examples_of_the_readme_can_be_planned(tmp_path):
+def test_readme_examples_compile(tmp_path):
     blocks = re.findall(r"^```yaml\n(.*?)^```$", (HERE / "README.md").read_text(), re.DOTALL | re.MULTILINE)
     assert len(blocks) > 1
-    head = ""  # of the example before, where one shows devices alone
+    head = ""  # taken from the previous example if an example has only devices
     for block in blocks:
         if "version:" in block:
             head = block.partition("devices:")[0]

@@ -21,7 +21,7 @@ def test_an_outdated_password_does_not_lock_out_another_user_of_the_host(tmp_pat
     assert {client.log_in(outdated) for _ in range(GUESSES + 2)} == {StatusCode.BadUserAccessDenied}
     right = structures.UserNameIdentityToken(user_name=USER[0], password=USER[1].encode())
     assert client.log_in(right).server_nonce
-    [line] = [record for record in caplog.records if "even with the right password" in record.message]
+    [line] = [record for record in caplog.records if "even with the correct password" in record.message]
     assert (line.user, line.client) == ("historian", HOST)
 
 

@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(600)]
 WAITS = "timeout: 30s"  # a JVM that has just started is slow
 SECURE_MODES = {"sign": SecurityMode.SIGN, "sign_encrypt": SecurityMode.SIGN_AND_ENCRYPT}
 RECIPE = {"Speed": 1.5, "Stage": 7}
-# Tag: its variable, its type, and the value and quality that it must have.
+# Maps each tag to its variable, its type, and the expected value and quality.
 BOTH = {
     "temp": ("Temp", "float", 20.5, "good"),
     "range": ("Range", "structure", {"low": 1.0, "high": 2.0}, "good"),
@@ -116,11 +116,11 @@ def test_our_client_logs_in_with_each_policy(url, tmp_path, policy, security):
 def test_import_logs_in_and_finds_the_types(stack, url, tmp_path, monkeypatch, mode):
     monkeypatch.chdir(tmp_path)
     draft = asyncio.run(draft_of(url, Login(USER, PASSWORD), mode=mode))
-    found = {tag.name: tag.keys.get("type", "float") for tag in draft.devices["Press"].tags.values()}
-    assert found == {name: kind for tag, (name, kind, _, _) in TAGS[stack.name].items() if tag != "odd_float"}
+    types = {tag.name: tag.keys.get("type", "float") for tag in draft.devices["Press"].tags.values()}
+    assert types == {name: kind for tag, (name, kind, _, _) in TAGS[stack.name].items() if tag != "odd_float"}
 
 
-def test_their_client_uses_our_server_with_each_policy(stack, tmp_path):
+def test_third_party_client_uses_our_server_with_each_policy(stack, tmp_path):
     endpoints = [
         (NONE_URI, SecurityMode.NONE),
         *((uri, mode) for uri in POLICIES for mode in SECURE_MODES.values()),

@@ -23,10 +23,10 @@ def server(tmp_path):
 
     def make(folder, *, launch, clock, modes):
         parts: ServerParts = site.parts
-        made = parts.make_server(command_service=site.commands, launch=launch, clock=clock)
-        made.bind(site.image.snapshot)
-        made.store_in(folder)
-        return made
+        server = parts.make_server(command_service=site.commands, launch=launch, clock=clock)
+        server.bind(site.image.snapshot)
+        server.store_in(folder)
+        return server
 
     return AttachedServer(tmp_path, make=make)
 
@@ -87,9 +87,9 @@ def test_the_only_subscribed_session_of_a_peer_is_never_closed(server):
 @reaches("drivers.opcua.sessions.RESERVE_MAX", "drivers.opcua.sessions.UNACTIVATED_NS")
 def test_sessions_that_never_log_in_displace_no_user(server):
     leak(server, sessions.SESSIONS_MAX)
-    stranger, table = server.connect(host="10.0.0.9"), server.server.sessions
+    unauthenticated, table = server.connect(host="10.0.0.9"), server.server.sessions
     for _ in range(3 * sessions.RESERVE_MAX):
-        stranger.ask(stranger.client.create_session())
+        unauthenticated.ask(unauthenticated.client.create_session())
     assert len(table) == sessions.SESSIONS_MAX + sessions.RESERVE_MAX
     assert sum(session.is_activated for session in table) == sessions.SESSIONS_MAX
     assert is_served(log_in(server.connect(host="10.0.0.6")))
@@ -105,18 +105,18 @@ def test_a_long_session_timeout_is_revised(server):
 
 
 @reaches("drivers.opcua.sessions.WAITING_MAX")
-def test_too_many_waiting_requests_are_refused(server):
+def test_too_many_pending_requests_are_rejected(server):
     client = log_in(server.connect(), subscribes=True)
     for _ in range(sessions.WAITING_MAX):
         assert client.say(client.client.ask(structures.PublishRequest())) == []
     assert client.ask(structures.ReadRequest()) == StatusCode.BadTooManyOperations
 
 
-def test_refused_subscriptions_and_items_show_in_health(server):
+def test_rejected_subscriptions_and_items_show_in_health(server):
     client = log_in(server.connect())
     for _ in range(101):
-        answer = client.ask(structures.CreateSubscriptionRequest())
-    assert answer == StatusCode.BadTooManySubscriptions
+        response = client.ask(structures.CreateSubscriptionRequest())
+    assert response == StatusCode.BadTooManySubscriptions
     (finding,) = findings(server)
     assert "turned subscriptions away" in finding
     subscriptions = server.server._point_services.subscribing.subscriptions
@@ -134,4 +134,4 @@ def test_logins_and_evictions_are_logged_once_per_peer(server, caplog):
         leak(server, 131)
         leak(server, 1, host="10.0.0.6")
     assert sum("logged in" in message for message in caplog.messages) == 2
-    assert sum("closed to make room" in message for message in caplog.messages) == 1
+    assert sum("closed because the session table is full" in message for message in caplog.messages) == 1

@@ -1,4 +1,4 @@
-"""Many spoiled messages, quickly: a status code of the standard, and never a fault of ours."""
+"""Fuzzing: corrupted messages produce a standard status code and never an internal error."""
 
 from __future__ import annotations
 
@@ -28,48 +28,50 @@ from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, filled, m
 from tests.drivers.opcua.served import SITE, ServedSite
 
 SPOILED = 100_000
-SPOILED_EACH = 10  # of one example: `script/torture --fuzz 100000 --only spoiled_octets` has a million
+SPOILED_EACH = 10  # per example: `script/torture --fuzz 100000 --only corrupted_bytes` runs a million
 CHANNELS = 1_000
 REQUESTS = 5_000
 
 
 def spoiled(dice: random.Random, octets: bytes) -> bytes:
-    """Some octets changed, lost or added."""
+    """Return `octets` with some bytes changed, removed or inserted."""
     data = bytearray(octets)
     for _ in range(dice.randint(1, 4)):
-        place = dice.randrange(len(data))
+        offset = dice.randrange(len(data))
         match dice.randrange(5):
             case 0:
-                data[place] = dice.randrange(256)
+                data[offset] = dice.randrange(256)
             case 1:
-                data[place] ^= 1 << dice.randrange(8)
+                data[offset] ^= 1 << dice.randrange(8)
             case 2:
-                data[place : place + 4] = dice.choice((b"\xff\xff\xff\xff", b"\xff\xff\xff\x7f", b"\0\0\0\1"))
+                data[offset : offset + 4] = dice.choice(
+                    (b"\xff\xff\xff\xff", b"\xff\xff\xff\x7f", b"\0\0\0\1")
+                )
             case 3:
-                del data[place : place + dice.randint(1, 8)]
+                del data[offset : offset + dice.randint(1, 8)]
             case 4:
-                data[place:place] = dice.randbytes(dice.randint(1, 8))
+                data[offset:offset] = dice.randbytes(dice.randint(1, 8))
         data = data or bytearray(1)
     return bytes(data)
 
 
 @pytest.mark.long
-def test_a_hundred_thousand_spoiled_messages_are_read_or_refused():
+def test_many_corrupted_messages_are_decoded_or_rejected():
     dice = random.Random(1)
-    taken = refused = 0
+    decoded = rejected = 0
     for _ in range(SPOILED):
         octets = spoiled(dice, dice.choice(messages()))
         try:
             structures.decode(octets)
         except RemoteProtocolError:
-            refused += 1
+            rejected += 1
         else:
-            taken += 1
-    assert min(taken, refused) > SPOILED // 20
+            decoded += 1
+    assert min(decoded, rejected) > SPOILED // 20
 
 
 @given(st.binary(max_size=200))
-def test_any_octets_are_read_or_refused(octets):
+def test_arbitrary_bytes_are_decoded_or_rejected(octets):
     for start in (b"", b"\1\0\x77\2", b"\1\0\xf1\2"):  # ReadRequest, CreateMonitoredItemsRequest
         try:
             message = structures.decode(start + octets)
@@ -79,15 +81,15 @@ def test_any_octets_are_read_or_refused(octets):
 
 
 @given(st.integers(0, (1 << 63) - 1))
-def test_spoiled_octets_are_requests_or_refused(seed):
-    """Through a channel to the codec: spoiled as a message, or as the chunk that it is in."""
+def test_corrupted_bytes_are_decoded_as_requests_or_rejected(seed):
+    """Corrupt either the message or its chunk, and pass it through a channel to the decoder."""
     dice = random.Random(seed)
     client, server = opened()
     for _ in range(SPOILED_EACH):
         body = dice.choice(messages())
         is_chunk_spoiled = dice.random() < 0.5
-        said = client.ask_raw(body if is_chunk_spoiled else spoiled(dice, body))
-        events = server.channel.receive(spoiled(dice, said) if is_chunk_spoiled else said, 0)
+        data = client.ask_raw(body if is_chunk_spoiled else spoiled(dice, body))
+        events = server.channel.receive(spoiled(dice, data) if is_chunk_spoiled else data, 0)
         assert server.channel.conversation._size <= server.channel.sizes.message_max
         for event in events:
             if isinstance(event, Request):
@@ -99,14 +101,14 @@ def test_spoiled_octets_are_requests_or_refused(seed):
 
 
 @pytest.mark.parametrize("way", [(NONE_URI, SecurityMode.NONE), (next(iter(POLICIES)), SecurityMode.SIGN)])
-def test_spoiled_chunks_give_events_and_nothing_else(way):
+def test_corrupted_chunks_produce_only_events(way):
     dice = random.Random(2)
     failures = 0
     for _ in range(CHANNELS if way[0] == NONE_URI else CHANNELS // 10):
         client, server = opened(*way)
         message = client.ask(read(dice.choice((3, 70_000))))
-        said = dice.choice((client.hello(), client.open(renew=True), message))
-        server.events += server.channel.receive(spoiled(dice, said), 0)
+        data = dice.choice((client.hello(), client.open(renew=True), message))
+        server.events += server.channel.receive(spoiled(dice, data), 0)
         server.events += server.channel.receive(dice.randbytes(40), 0)
         failures += hasattr(server.events[-1], "status") if server.events else 0
         assert server.channel.conversation._size <= server.channel.sizes.message_max
@@ -115,27 +117,27 @@ def test_spoiled_chunks_give_events_and_nothing_else(way):
 
 @cache
 def requests() -> list[Any]:
-    """For services that want a session."""
+    """Return requests for the services that require a session."""
     dice = random.Random(5)
     return [filled(name, dice) for name in SESSION_REQUESTS for _ in range(10)]
 
 
 def asked(dice: random.Random, token: NodeId, subscription_id: int) -> bytes:
-    """A request of this session: whole, or not quite."""
+    """Return an encoded request for this session, either intact or corrupted."""
     header = structures.RequestHeader(authentication_token=token, request_handle=7)
     request = dice.choice(requests())
     request.request_header = header
     if hasattr(request, "subscription_id"):
         request.subscription_id = subscription_id
     octets = structures.encode(request)
-    start = len(structures.encode(header))  # both begin with four octets that name them
+    start = len(structures.encode(header))  # both start with a four-byte type ID
     if len(octets) == start or dice.random() < 0.5:
         return octets
     return octets[:start] + spoiled(dice, octets[start:])
 
 
-def test_services_answer_whatever_is_asked(tmp_path, caplog):
-    """The whole server with its points. A fault of ours would be a log line with its trace."""
+def test_services_handle_arbitrary_requests(tmp_path, caplog):
+    """Fuzz a complete server with points. An internal error would be logged with a traceback."""
 
     def make(folder: Path, *, launch: Any, clock: Any, **_: Any) -> Any:
         text = SITE.replace("driver: opcua", "driver: opcua, security: none, anonymous: operator")
@@ -164,6 +166,6 @@ def test_services_answer_whatever_is_asked(tmp_path, caplog):
             server.pass_time(dice.choice((0.1, 1, 5)))
             client.heard()
     server.finish()
-    faults = [record for record in caplog.records if record.exc_info]
-    assert not faults, f"{len(faults)}: {faults[0].getMessage()} {faults[0].exc_info}"
+    errors = [record for record in caplog.records if record.exc_info]
+    assert not errors, f"{len(errors)}: {errors[0].getMessage()} {errors[0].exc_info}"
     assert len(server.server._refusals) > 5

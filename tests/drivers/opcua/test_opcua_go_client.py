@@ -1,4 +1,4 @@
-"""gopcua, a client of another family, works with the server as programs in Go do."""
+"""Interoperability of the server with gopcua, an independent client written in Go."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_gopcua_browses_writes_calls_subscribes_and_reads_history(tmp_path):
     (tmp_path / "key.pem").write_bytes(key)
     (tmp_path / "certificate.der").write_bytes(der(certificate_of("client")))
 
-    async def ask(url: str, policy: str, mode: str) -> Any:
+    async def run_client(url: str, policy: str, mode: str) -> Any:
         process = await asyncio.create_subprocess_exec(
             peer,
             url,
@@ -58,7 +58,7 @@ def test_gopcua_browses_writes_calls_subscribes_and_reads_history(tmp_path):
     async def scenario() -> list[Any]:
         async with live_plant(tmp_path, has_journal=True) as server:
             return [
-                await ask(url_of(server), policy, "None" if policy == "None" else "SignAndEncrypt")
+                await run_client(url_of(server), policy, "None" if policy == "None" else "SignAndEncrypt")
                 for policy in ("None", "Basic256Sha256", "Aes256_Sha256_RsaPss")
             ]
 

@@ -1,4 +1,4 @@
-"""Clients that nobody here wrote connect over every policy, and Wireshark understands what we send."""
+"""Third-party clients connect with every security policy, and Wireshark decodes the server's messages."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ NODE = "ns=2;s=d1/level"
 
 @pytest.fixture
 def files(tmp_path: Path) -> dict[str, str]:
-    """Certificates and keys as clients want them, by name."""
-    found = {}
+    """Return the paths of certificates and keys in the formats that clients need, by file name."""
+    paths = {}
     for name in ("client", "user"):
         key = key_of(name).private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -37,8 +37,8 @@ def files(tmp_path: Path) -> dict[str, str]:
         for end, data in ((".der", der(certificate_of(name))), (".crt", pem), (".pem", key)):
             path = tmp_path / (name + end)
             path.write_bytes(data)
-            found[name + end] = str(path)
-    return found
+            paths[name + end] = str(path)
+    return paths
 
 
 async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: str, login: str) -> object:
@@ -56,8 +56,8 @@ async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: 
         await client.load_private_key(files["user.pem"])
     if policy:
         kind = getattr(security_policies, f"SecurityPolicy{policy}")
-        how = ua.MessageSecurityMode[mode]
-        await client.set_security(kind, files["client.der"], files["client.pem"], mode=how)
+        security_mode = ua.MessageSecurityMode[mode]
+        await client.set_security(kind, files["client.der"], files["client.pem"], mode=security_mode)
     async with client:
         return await client.get_node(NODE).read_value()
 
@@ -89,8 +89,12 @@ def test_asyncua_reads_over_every_policy(tmp_path, files, policy, mode, login):
 @pytest.mark.long
 def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files):
     peer = require("node-opcua")
-    ways = [("None", "None"), ("Aes128_Sha256_RsaOaep", "SignAndEncrypt"), ("Aes256_Sha256_RsaPss", "Sign")]
-    ways.append(("Basic256Sha256", "SignAndEncrypt"))
+    endpoints = [
+        ("None", "None"),
+        ("Aes128_Sha256_RsaOaep", "SignAndEncrypt"),
+        ("Aes256_Sha256_RsaPss", "Sign"),
+    ]
+    endpoints.append(("Basic256Sha256", "SignAndEncrypt"))
     common = {
         "folder": str(tmp_path / "node"),
         "applicationUri": CLIENT_URI,
@@ -98,10 +102,10 @@ def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files
         "lifetimeMs": round(1000 * slowness()),
     }
     common |= {"certificate": files["client.crt"], "key": files["client.pem"], "renewals": 0}
-    asked: list[dict[str, Any]] = [common | {"policy": policy, "mode": mode} for policy, mode in ways]
-    asked[1] |= {"user": USER[0], "password": USER[1]}
-    asked[2] |= {"userCertificate": files["user.der"], "userKey": files["user.pem"]}
-    asked[3] |= {"renewals": 2}
+    configs: list[dict[str, Any]] = [common | {"policy": policy, "mode": mode} for policy, mode in endpoints]
+    configs[1] |= {"user": USER[0], "password": USER[1]}
+    configs[2] |= {"userCertificate": files["user.der"], "userKey": files["user.pem"]}
+    configs[3] |= {"renewals": 2}
     reading = Reading()
 
     async def scenario() -> tuple[str, list[dict[str, Any]]]:
@@ -110,7 +114,7 @@ def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files
             node = await asyncio.create_subprocess_exec(
                 "node",
                 f"{peer}/client.js",
-                json.dumps([one | {"url": url} for one in asked]),
+                json.dumps([config | {"url": url} for config in configs]),
                 stdout=subprocess.PIPE,
             )
             try:
@@ -121,13 +125,13 @@ def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files
             return url, json.loads(out.splitlines()[-1])
 
     url, seen = asyncio.run(scenario())
-    assert [(one.get("value"), one.get("error")) for one in seen] == [(VALUE, None)] * 4
+    assert [(result.get("value"), result.get("error")) for result in seen] == [(VALUE, None)] * 4
     assert seen[3]["renewals"] >= 2
     assert set(seen[0]["endpoints"]) == {url}
     assert [session.user for session in reading.sessions] == ["", USER[0], "engineer", ""]
 
 
-def test_wireshark_understands_what_we_send(tmp_path, files):
+def test_wireshark_decodes_server_messages(tmp_path, files):
     require("asyncua")
     tshark, text2pcap = require("tshark"), require("text2pcap")
     sent: list[bytes] = []
@@ -147,27 +151,27 @@ def test_wireshark_understands_what_we_send(tmp_path, files):
     capture = str(tmp_path / "sent.pcap")
     subprocess.run([text2pcap, "-q", "-T", "4840,50000", str(dump), capture], check=True, capture_output=True)
     command = [tshark, "-r", capture, "-Y", "opcua", "-V"]
-    shown = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    output = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     for name in (
         "OpenSecureChannelResponse",
         "CreateSessionResponse",
         "ActivateSessionResponse",
         "ReadResponse",
     ):
-        assert name in shown
-    assert "Malformed" not in shown
-    assert f"Double: {VALUE:g}" in shown
+        assert name in output
+    assert "Malformed" not in output
+    assert f"Double: {VALUE:g}" in output
 
 
 async def relayed(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, port: int, sent: list[bytes]
 ) -> None:
-    """To the server and back; `sent` gets what the server says."""
+    """Relay a connection to the server, and append the server's data to `sent`."""
     far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
 
-    async def pipe(source: asyncio.StreamReader, target: asyncio.StreamWriter, kept: list[bytes]) -> None:
+    async def pipe(source: asyncio.StreamReader, target: asyncio.StreamWriter, recorded: list[bytes]) -> None:
         while data := await source.read(65_536):
-            kept.append(data)
+            recorded.append(data)
             target.write(data)
         target.close()
 

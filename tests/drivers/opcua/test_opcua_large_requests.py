@@ -18,7 +18,7 @@ def test_a_large_request_is_decoded_on_a_thread_and_not_overtaken(
 ) -> None:
     decode, decoded = structures.decode, []
 
-    def noted(data: bytes) -> structures.Structure:
+    def recording_decode(data: bytes) -> structures.Structure:
         decoded.append((len(data) > INLINE_BYTES_MAX, threading.current_thread() is threading.main_thread()))
         return decode(data)
 
@@ -26,9 +26,9 @@ def test_a_large_request_is_decoded_on_a_thread_and_not_overtaken(
         async with running(tmp_path, Reading()) as server:
             client = Client(url_of(server), timeout=patience(10), watchdog_intervall=3600)
             async with client:
-                monkeypatch.setattr(structures, "decode", noted)
+                monkeypatch.setattr(structures, "decode", recording_decode)
                 nodes = [client.get_node(ua.NodeId("x" * size, 1)) for size in (INLINE_BYTES_MAX, 1)]
-                assert await asyncio.gather(*(one.read_value() for one in nodes)) == [VALUE, VALUE]
+                assert await asyncio.gather(*(node.read_value() for node in nodes)) == [VALUE, VALUE]
                 assert decoded == [(True, False), (False, True)]
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""What users write for a server link: what is refused, and what `gateway check` warns of."""
+"""Server link configuration: validation errors and `gateway check` warnings."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def checked(folder, link, points=WRITABLE):
     return check(folder, kinds())
 
 
-def test_security_is_on_and_nobody_anonymous_unless_configured(tmp_path):
+def test_default_requires_security_and_rejects_anonymous(tmp_path):
     offer = ServedSite(tmp_path).server._offer
     assert offer.anonymous is None
     assert {*offer.modes} == {SecurityMode.SIGN, SecurityMode.SIGN_AND_ENCRYPT}
@@ -39,16 +39,16 @@ def test_security_is_on_and_nobody_anonymous_unless_configured(tmp_path):
         ("listen: 0.0.0.0, security: none, anonymous: operator, allow: [10.0.0.5]", WRITABLE, False),
         ("listen: 0.0.0.0, security: none, anonymous: viewer", WRITABLE, False),
         ("listen: 0.0.0.0, security: none", WRITABLE, False),
-        ("listen: 0.0.0.0, anonymous: operator", WRITABLE, False),  # clients show certificates
+        ("listen: 0.0.0.0, anonymous: operator", WRITABLE, False),  # clients present certificates
         ("listen: 0.0.0.0, security: none, anonymous: operator", "d/a: {}", False),
         ("listen: 127.0.0.1, security: none, anonymous: operator", WRITABLE, False),
     ],
 )
-def test_a_server_that_anybody_may_write_to_gets_a_warning(tmp_path, link, points, is_open):
+def test_server_writable_by_any_client_gets_warning(tmp_path, link, points, is_open):
     report = checked(tmp_path, link, points)
     assert not report.errors
-    found = [problem.found for problem in open_doors(report.site)]
-    assert found == (["a server on 0.0.0.0:4840 that anybody may write to"] if is_open else [])
+    warnings = [problem.found for problem in open_doors(report.site)]
+    assert warnings == (["a server on 0.0.0.0:4840 that accepts writes from any client"] if is_open else [])
 
 
 @pytest.mark.parametrize(
@@ -62,14 +62,14 @@ def test_a_server_that_anybody_may_write_to_gets_a_warning(tmp_path, link, point
         ("listen: 0.0.0.0, anonymous: all", "'all', expected refuse, viewer or operator"),
     ],
 )
-def test_a_wrong_key_is_named_with_what_is_expected(tmp_path, link, error):
-    (found,) = checked(tmp_path, link).errors
-    assert error in found
+def test_invalid_key_error_names_expected_value(tmp_path, link, error):
+    (message,) = checked(tmp_path, link).errors
+    assert error in message
 
 
 def test_a_point_has_no_stride(tmp_path):
-    (found,) = checked(tmp_path, "listen: 0.0.0.0", "d/a: {stride: 2}").errors
-    assert "no stride: points have names, and no addresses" in found
+    (message,) = checked(tmp_path, "listen: 0.0.0.0", "d/a: {stride: 2}").errors
+    assert "no stride: OPC UA points have names, not addresses" in message
 
 
 STRUCTURES = """\
@@ -83,11 +83,11 @@ expose: [{link: mes, points: {%s}}]
 """
 
 
-def test_a_pattern_leaves_structures_out(tmp_path):
+def test_pattern_skips_structures(tmp_path):
     (tmp_path / "gateway.yaml").write_text(STRUCTURES % '"*/*": {}')
     report = check(tmp_path, kinds())
     assert not report.errors
-    assert [one.point.name for one in report.site.expose[0].points] == ["d/a"]
+    assert [exposed.point.name for exposed in report.site.expose[0].points] == ["d/a"]
     (tmp_path / "gateway.yaml").write_text(STRUCTURES % "d/b: {}")
-    (found,) = check(tmp_path, kinds()).errors
-    assert "found d/b, which is an array or a structure, expected a number, a switch or a text" in found
+    (message,) = check(tmp_path, kinds()).errors
+    assert "found d/b, which is an array or a structure, expected a number, a bool or a string" in message

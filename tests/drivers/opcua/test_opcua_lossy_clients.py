@@ -1,4 +1,6 @@
-"""Clients behind loss and cuts: sequence numbers without a gap, and what is missing can be had again."""
+"""With lost responses and disconnects, sequence numbers have no gaps and missing messages can
+be republished.
+"""
 
 import random
 
@@ -15,7 +17,7 @@ ASKED_AHEAD = 3
 
 
 class LossyClient(Client):
-    """Answers to it are lost, or its connection is. It does what Part 4, 6.7 asks of a client."""
+    """A client that loses responses and connections, and recovers as specified in Part 4, 6.7."""
 
     def __init__(self, plant, chance) -> None:
         super().__init__(plant)
@@ -30,15 +32,15 @@ class LossyClient(Client):
         self.lost = 0
         self.republished = 0
 
-    def _take(self, answer):
+    def _take(self, response):
         self.under_way -= 1
         if not self.connected:
             return False
-        assert not isinstance(answer, StatusCode)
+        assert not isinstance(response, StatusCode)
         if self.chance.random() < 0.2:
-            self.lost += 1  # on its way
+            self.lost += 1  # lost in transit
             return True
-        message = answer.message
+        message = response.message
         while self.next != message.sequence:
             self._accept(self.plant.server.republish(self.name, self.subscription.id, self.next))
             self.republished += 1
@@ -88,10 +90,10 @@ def test_every_value_arrives_once_and_in_order(seed):
     assert client.republished
 
 
-def test_a_message_that_is_gone_is_named():
+def test_republish_of_unavailable_message_is_rejected():
     plant = Plant()
     client = Client(plant)
     subscription = client.subscribe()
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         plant.server.republish("mes", subscription.id, 1)
-    assert refused.value.status is StatusCode.BadMessageNotAvailable
+    assert raised.value.status is StatusCode.BadMessageNotAvailable

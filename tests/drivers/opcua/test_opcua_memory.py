@@ -1,4 +1,4 @@
-"""What a tag costs that clients can see, besides what the gateway has of it anyway."""
+"""The additional memory needed to expose a tag on the OPC UA server."""
 
 import gc
 import tracemalloc
@@ -12,7 +12,7 @@ TAGS_OF_DEVICE = 100
 
 
 def layouts(tags):
-    """Devices of a hundred tags each."""
+    """Return layouts for devices with a hundred tags each."""
     return [
         Layout(
             device=f"d{device}",
@@ -25,24 +25,27 @@ def layouts(tags):
     ]
 
 
-def size_of_server(known):
-    """Octets that the nodes of all their points need."""
+def size_of_server(device_layouts):
+    """Return the bytes needed for the nodes of all points in the layouts."""
     kinds = bytes([built_in_type(ValueType.FLOAT)]) * TAGS_OF_DEVICE
     gc.collect()
     tracemalloc.start()
     try:
         points = ServedPoints(
-            {layout: ShownColumns(bytes(bytearray(kinds)), bytes(TAGS_OF_DEVICE)) for layout in known},
+            {
+                layout: ShownColumns(bytes(bytearray(kinds)), bytes(TAGS_OF_DEVICE))
+                for layout in device_layouts
+            },
             calculated={},
-            periods_ns=dict.fromkeys(known, 1_000_000_000),
+            periods_ns=dict.fromkeys(device_layouts, 1_000_000_000),
         )
-        assert all(points.find(layout.points[5].name) for layout in known)  # what is looked up is remembered
+        assert all(points.find(layout.points[5].name) for layout in device_layouts)  # lookups are cached
         gc.collect()
         return tracemalloc.get_traced_memory()[0]
     finally:
         tracemalloc.stop()
 
 
-def test_a_further_tag_costs_less_than_a_hundred_octets():
+def test_additional_tag_costs_less_than_hundred_bytes():
     few, many = layouts(5_000), layouts(20_000)
     assert (size_of_server(many) - size_of_server(few)) / 15_000 < TAG_BYTES_MAX

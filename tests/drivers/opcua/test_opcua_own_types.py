@@ -1,4 +1,4 @@
-"""Structures of a server's own types, as octets (Part 6, 5.2.6 to 5.2.8)."""
+"""Binary encoding of server-defined structure types (Part 6, 5.2.6 to 5.2.8)."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ B = BuiltInType
 
 
 def structure(shape: Shape, *fields: StructureField) -> StructureType:
-    made = StructureType("Own", NodeId(2, 5001), shape)
-    made.fields += fields
-    return made
+    structure_type = StructureType("Own", NodeId(2, 5001), shape)
+    structure_type.fields += fields
+    return structure_type
 
 
 INNER = structure(Shape.PLAIN, StructureField("A", B.INT16))
@@ -55,10 +55,10 @@ UNION = structure(Shape.UNION, StructureField("A", B.BYTE), StructureField("B", 
         (UNION, {}, "00 00 00 00"),
     ],
 )
-def test_both_ways(kind, value, octets):
-    made = encodable(kind, value)
-    assert made == ExtensionObject(kind.encoding, bytes.fromhex(octets))
-    assert plain(B.EXTENSION_OBJECT, made, {kind.encoding: kind}) == value
+def test_structure_round_trip(kind, value, octets):
+    encoded = encodable(kind, value)
+    assert encoded == ExtensionObject(kind.encoding, bytes.fromhex(octets))
+    assert plain(B.EXTENSION_OBJECT, encoded, {kind.encoding: kind}) == value
 
 
 def test_an_array_of_several_dimensions_is_read():
@@ -71,16 +71,16 @@ def test_an_array_of_several_dimensions_is_read():
 
 
 @given(st.binary(max_size=60), st.sampled_from([PLAIN, OPTIONAL, UNION]))
-def test_any_octets_are_a_value_or_a_reason(body, kind):
-    """A structure within itself ends too."""
+def test_arbitrary_bytes_yield_value_or_error_reason(body, kind):
+    """Decoding also terminates for a recursive structure."""
     kind.fields += [StructureField("Self", kind, 1)]
     data = DataValue(Variant(B.EXTENSION_OBJECT, ExtensionObject(kind.encoding, body)))
-    found = shown(ValueType.STRUCTURE, data, {kind.encoding: kind})
+    result = shown(ValueType.STRUCTURE, data, {kind.encoding: kind})
     kind.fields.pop()
-    assert isinstance(found.value, dict) or "Own that cannot be read" in found.reason
+    assert isinstance(result.value, dict) or "cannot decode a structure of type Own" in result.reason
 
 
-def test_a_type_that_nobody_described_is_named():
+def test_error_names_undescribed_type():
     value = ExtensionObject(NodeId(2, 7), b"")
     with pytest.raises(UnknownType, match="ns=2;i=7"):
         plain(B.EXTENSION_OBJECT, value)
@@ -106,7 +106,7 @@ def test_a_type_that_nobody_described_is_named():
         ),
     ],
 )
-def test_what_is_shown_can_be_written(kind, value):
+def test_decoded_value_can_be_written_back(kind, value):
     variant = variant_of(kind, value)
     assert plain(B.VARIANT, variant) == value
     octets: list[bytes] = []

@@ -1,4 +1,4 @@
-"""`gateway probe opcua`: against our own server, and against one that nobody here wrote."""
+"""`gateway probe opcua` against the gateway's server and a third-party server."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from tests.virtual_time import run
 
 
 class Probe:
-    """Asks one server, and keeps what is printed."""
+    """Runs probe actions against one server and returns the output."""
 
     def __init__(self, folder: Path, url: str, **options: Any) -> None:
         self.folder = folder / "probe"
@@ -56,58 +56,71 @@ class Probe:
 
 
 @pytest.mark.long
-def test_it_shows_what_a_server_has(tmp_path):
-    async def ask(server: OpcUaServer) -> None:
-        asking = Probe(tmp_path, url_of(server))
-        (tmp_path / "pki/trusted/probe.der").write_bytes(asking.certificate)
-        assert len(await asking("endpoints")) == 4
-        head, *nodes = await asking("browse", "ns=1;s=/", depth=2)
+def test_probe_actions_against_own_server(tmp_path):
+    async def run_actions(server: OpcUaServer) -> None:
+        run_probe = Probe(tmp_path, url_of(server))
+        (tmp_path / "pki/trusted/probe.der").write_bytes(run_probe.certificate)
+        assert len(await run_probe("endpoints")) == 4
+        head, *nodes = await run_probe("browse", "ns=1;s=/", depth=2)
         assert head.endswith("Aes256_Sha256_RsaPss, sign_and_encrypt")
         assert "    Setpoint  ns=1;s=plant/Setpoint  variable" in nodes
-        (_, name, missing) = await asking(
+        (_, name, missing) = await run_probe(
             "read", "nsu=urn:edge-gateway:g1;s=plant/Name", "ns=1;s=none", expected=1
         )
         assert name.startswith("nsu=urn:edge-gateway:g1;s=plant/Name  'pump'")
         assert missing == "ns=1;s=none  BadNodeIdUnknown"
         by_path = "/plant/plant/Name"
-        assert (await asking("read", by_path))[1].startswith(f"{by_path}  'pump'")
-        for wrong in ("", "Temp", "ns=x;i=1", "ns=2;i=x", "nsu=urn:c;i=7", "ns=70000;i=1", "i=", "/plant/x"):
+        assert (await run_probe("read", by_path))[1].startswith(f"{by_path}  'pump'")
+        for invalid in (
+            "",
+            "Temp",
+            "ns=x;i=1",
+            "ns=2;i=x",
+            "nsu=urn:c;i=7",
+            "ns=70000;i=1",
+            "i=",
+            "/plant/x",
+        ):
             with pytest.raises(click.UsageError, match="found"):
-                await asking("read", wrong)
-        assert (await asking("write", "ns=1;s=plant/Setpoint", "2.5"))[1].startswith("Good")
-        assert (await asking("write", "ns=1;s=plant/Ramp", "2.5", expected=1))[1].startswith("BadNotWritable")
+                await run_probe("read", invalid)
+        assert (await run_probe("write", "ns=1;s=plant/Setpoint", "2.5"))[1].startswith("Good")
+        assert (await run_probe("write", "ns=1;s=plant/Ramp", "2.5", expected=1))[1].startswith(
+            "BadNotWritable"
+        )
         method = "ns=1;s=plant", "ns=1;s=plant/Multiply()"
-        assert (await asking("call", *method, "2.5", "4"))[1:] == ["Good", "  product  10  double"]
+        assert (await run_probe("call", *method, "2.5", "4"))[1:] == ["Good", "  product  10  double"]
         with pytest.raises(click.UsageError, match=r"found 1 argument, expected a \(double\), b \(int32\)"):
-            await asking("call", *method, "2.5")
+            await run_probe("call", *method, "2.5")
         with pytest.raises(click.UsageError, match="b: found '3000000000', expected int32 from -2147483648"):
-            await asking("call", *method, "2.5", "3000000000")
-        with pytest.raises(click.UsageError, match=r"call .*Multiply\(\) with a=2.5, b=4: .*--yes if"):
-            await asking("call", *method, "2.5", "4", is_sure=False)
+            await run_probe("call", *method, "2.5", "3000000000")
+        with pytest.raises(
+            click.UsageError, match=r"call .*Multiply\(\) with a=2.5, b=4: .*pass --yes to confirm"
+        ):
+            await run_probe("call", *method, "2.5", "4", is_sure=False)
         with pytest.raises(GatewayError, match="BadNodeIdUnknown"):
-            await asking("call", "ns=1;s=plant", "ns=1;s=plant/Multiple()", "1")
+            await run_probe("call", "ns=1;s=plant", "ns=1;s=plant/Multiple()", "1")
         write = "ns=1;s=plant", "ns=1;s=plant/Write()"
-        assert (await asking("call", *write, "Setpoint", "double:3"))[1:] == [
+        assert (await run_probe("call", *write, "Setpoint", "double:3"))[1:] == [
             "Good",
             "  Outcome  'verified'  string",
         ]
-        refused = await asking("call", *write, "Setpoint", "int16:3", expected=1)
-        assert refused[1:] == ["BadInvalidArgument", "  Value: BadTypeMismatch"]
-        seen = await asking("subscribe", "ns=1;s=plant/Ramp", mode=SecurityMode.NONE)
+        rejected = await run_probe("call", *write, "Setpoint", "int16:3", expected=1)
+        assert rejected[1:] == ["BadInvalidArgument", "  Value: BadTypeMismatch"]
+        seen = await run_probe("subscribe", "ns=1;s=plant/Ramp", mode=SecurityMode.NONE)
         assert len(seen) > 3
         with pytest.raises(GatewayError, match="BadUserAccessDenied"):
-            await asking("browse", login=Login("nobody", "secret"))
+            await run_probe("browse", login=Login("nobody", "secret"))
 
     async def scenario() -> None:
         async with live_plant(tmp_path) as server:
             server.store_in(tmp_path)
-            await ask(server)
+            await run_actions(server)
 
     asyncio.run(scenario())
 
 
 class SlowDevice:
-    """As `OneShotClient`: of a server that shows a written value once its device has said it."""
+    """A fake `OneShotClient` whose server returns a written value only after the device has reported it."""
 
     values = iter([1.0, 1.0, 1.0, 2.5])
 
@@ -125,7 +138,7 @@ def test_a_written_value_is_shown_once_the_device_has_it():
     assert lines == ["Good, now 2.5  double"]
 
 
-def test_who_is_not_trusted_is_told_what_to_do(tmp_path):
+def test_untrusted_probe_error_gives_trust_command(tmp_path):
     async def scenario() -> None:
         async with live_plant(tmp_path) as server:
             with pytest.raises(
@@ -137,14 +150,14 @@ def test_who_is_not_trusted_is_told_what_to_do(tmp_path):
     asyncio.run(scenario())
 
 
-def test_nobody_there_is_said(tmp_path):
-    with pytest.raises(GatewayError, match="nothing listens there"):
+def test_connection_refused_is_reported(tmp_path):
+    with pytest.raises(GatewayError, match="nothing is listening on that port"):
         asyncio.run(Probe(tmp_path, f"opc.tcp://127.0.0.1:{dead_port()}")("endpoints"))
 
 
 @pytest.mark.long
 @pytest.mark.interop
-def test_it_asks_the_server_of_asyncua(tmp_path):
+def test_probe_actions_against_asyncua_server(tmp_path):
     require("asyncua")
     from asyncua import Server, ua
     from asyncua.crypto.permission_rules import User, UserRole
@@ -171,9 +184,9 @@ def test_it_asks_the_server_of_asyncua(tmp_path):
         node = await server.nodes.objects.add_variable(ua.NodeId("Temp", space), "Temp", 21.5)
         await node.set_writable()
 
-        async def stretch(_parent: Any, *given: ua.Variant) -> list[ua.Variant]:
-            duration, factors = given
-            return [ua.Variant([duration.Value * one for one in factors.Value], ua.VariantType.Double)]
+        async def stretch(_parent: Any, *inputs: ua.Variant) -> list[ua.Variant]:
+            duration, factors = inputs
+            return [ua.Variant([duration.Value * factor for factor in factors.Value], ua.VariantType.Double)]
 
         arguments = [
             ua.Argument(Name="time", DataType=ua.NodeId(ua.ObjectIds.Duration), ValueRank=-1),
@@ -184,19 +197,19 @@ def test_it_asks_the_server_of_asyncua(tmp_path):
         )
         async with server:
             port = server.bserver.port
-            asking = Probe(tmp_path, f"opc.tcp://127.0.0.1:{port}/", login=Login("anna", "secret word"))
-            assert "Temp  ns=2;s=Temp  variable" in "".join(await asking("browse"))
-            assert (await asking("write", "ns=2;s=Temp", "7.25"))[1].startswith("Good, now 7.25")
-            called = await asking("call", "i=85", "ns=2;s=Stretch", "1.5", "2, 3")
+            run_probe = Probe(tmp_path, f"opc.tcp://127.0.0.1:{port}/", login=Login("anna", "secret word"))
+            assert "Temp  ns=2;s=Temp  variable" in "".join(await run_probe("browse"))
+            assert (await run_probe("write", "ns=2;s=Temp", "7.25"))[1].startswith("Good, now 7.25")
+            called = await run_probe("call", "i=85", "ns=2;s=Stretch", "1.5", "2, 3")
             assert called[1] == "Good"
             assert "[3, 4.5]" in called[2]
-            assert (await asking("subscribe", "ns=2;s=Temp"))[1].startswith("ns=2;s=Temp  7.25")
-            assert (await asking("read", "nsu=urn:acme;s=Temp", login=Login()))[1].endswith("double")
+            assert (await run_probe("subscribe", "ns=2;s=Temp"))[1].startswith("ns=2;s=Temp  7.25")
+            assert (await run_probe("read", "nsu=urn:acme;s=Temp", login=Login()))[1].endswith("double")
 
     asyncio.run(scenario())
 
 
-def test_values_are_read_as_people_type_them():
+def test_typed_values_are_parsed():
     assert parse_value(BuiltInType.BOOLEAN, "ON") is True
     assert parse_value(BuiltInType.UINT16, "7") == 7
     assert parse_value(BuiltInType.LOCALIZED_TEXT, "x") == LocalizedText("x")
@@ -226,26 +239,26 @@ def test_values_are_read_as_people_type_them():
     ("words", "fault"),
     [
         (["10.0.0.5:1x", "endpoints"], "the port '1x'"),
-        (["http://10.0.0.5", "endpoints"], "expected one such as opc.tcp://"),
+        (["http://10.0.0.5", "endpoints"], "expected a URL such as opc.tcp://"),
         (["10.0.0.5", "fly"], "expected endpoints, browse"),
         (["10.0.0.5"], "found '', expected endpoints"),
-        (["10.0.0.5", "read"], "found nothing behind it"),
-        (["10.0.0.5", "write", "i=1"], "found i=1 behind it"),
+        (["10.0.0.5", "read"], "found nothing as arguments"),
+        (["10.0.0.5", "write", "i=1"], "found i=1 as arguments"),
     ],
 )
-def test_what_is_typed_wrong_is_said_before_anybody_is_asked(words, fault):
+def test_usage_errors_are_reported_before_connecting(words, fault):
     result = CliRunner().invoke(probe_command, words)
     assert result.exit_code == 2
     assert fault in result.output
 
 
-def test_a_server_without_an_endpoint_for_us_is_told():
+def test_server_without_usable_endpoint_is_reported():
     with pytest.raises(GatewayError, match="only none"):
         choose([], server_identity(), mode=None)
 
 
-def test_why_a_server_refuses_or_gives_up_its_answer_is_said():
-    """Many send no text beside the status code."""
+def test_status_of_error_or_aborted_response_is_reported():
+    """Many servers send only the status code, without a reason text."""
     status = (0x80B90000).to_bytes(4, "little")  # BadResponseTooLarge
     assert error_of(b"ERRF\x10\0\0\0" + status + b"\xff\xff\xff\xff") == "BadResponseTooLarge"
     assert error_of(error_message(0x80B90000, "é" * 4096)).startswith("BadResponseTooLarge: éé")
@@ -254,5 +267,5 @@ def test_why_a_server_refuses_or_gives_up_its_answer_is_said():
     client._conversation.add_token(Token(1, SecurityMode.NONE, None, None, 10), use_now=True, now_ns=0)
     body = (1).to_bytes(4, "little") * 2 + status + b"\xff\xff\xff\xff"
     chunk = b"MSGA" + (16 + len(body)).to_bytes(4, "little") + bytes(4) + (1).to_bytes(4, "little") + body
-    with pytest.raises(RemoteProtocolError, match=r"gives up its answer: BadResponseTooLarge$"):
+    with pytest.raises(RemoteProtocolError, match=r"aborted its response: BadResponseTooLarge$"):
         client.take(chunk, 0)

@@ -1,4 +1,4 @@
-"""How `gateway probe opcua` and `gateway import opcua` get into a server: passwords, trust, timestamps."""
+"""Login of `gateway probe opcua` and `gateway import opcua`: passwords, trust and timestamps."""
 
 from __future__ import annotations
 
@@ -62,9 +62,9 @@ def test_the_password_is_encrypted_with_the_strongest_policy_offered(policies, s
 @pytest.mark.parametrize(
     ("policy", "certificate", "message"),
     [
-        ("None", None, "in clear only"),
+        ("None", None, "only accepts unencrypted passwords"),
         ("ECC_nistP256", None, "encrypted with ECC_nistP256"),
-        ("Basic256", b"", "certificate cannot encrypt"),
+        ("Basic256", b"", "cannot encrypt the password with the server's certificate"),
     ],
 )
 def test_a_password_that_cannot_be_encrypted_is_not_sent(policy, certificate, message):
@@ -72,13 +72,15 @@ def test_a_password_that_cannot_be_encrypted_is_not_sent(policy, certificate, me
         token_for(policy, certificate=certificate)
 
 
-def test_import_names_the_certificate_to_trust_and_can_do_without(tmp_path, monkeypatch):
+def test_import_names_certificate_to_trust_and_works_without_security(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     file = tmp_path / "opcua-probe" / "own" / "certificate.der"
 
     async def scenario():
         async with live_plant(tmp_path) as server:
-            with pytest.raises(ConfigError, match=r"--security none.*`gateway run` has another") as raised:
+            with pytest.raises(
+                ConfigError, match=r"--security none.*`gateway run` uses a different"
+            ) as raised:
                 await asyncio.to_thread(read_server, b"", url_of(server))
             assert str(file) in str(raised.value)
             draft = await asyncio.to_thread(read_server, b"", url_of(server), security="none")

@@ -1,4 +1,4 @@
-"""Quality and status codes, both ways, and a reading as a DataValue."""
+"""Conversion between qualities and status codes, and from a reading to a DataValue."""
 
 import pytest
 
@@ -27,16 +27,16 @@ from gateway.core.point import ValueType
         ("bad/invalid", StatusCode.Bad),
     ],
 )
-def test_a_quality_has_its_status_and_comes_back(quality, status):
+def test_quality_and_status_round_trip(quality, status):
     assert status_of(q.parse(quality)) == status
     assert q.describe(quality_of(status)) == quality
 
 
-def test_every_quality_has_a_status_of_its_level():
+def test_every_quality_maps_to_status_of_same_severity():
     reasons = sum(q.REASON_NAMES)
     for level, severity in ((q.GOOD, 0), (q.UNCERTAIN, 1), (q.BAD, 2)):
         assert {status_of(level | reason) >> 30 for reason in (*q.REASON_NAMES, reasons)} - {severity} == (
-            {0} if level == q.UNCERTAIN else set()  # where only the clock is in doubt the value is good
+            {0} if level == q.UNCERTAIN else set()  # the value is good if only the clock is uncertain
         )
 
 
@@ -47,11 +47,11 @@ def test_every_quality_has_a_status_of_its_level():
         (0x40FF0000, "uncertain"),
         (0x80FF0000, "bad/invalid"),
         (0xC0000000, "bad/invalid"),  # reserved by the standard
-        (StatusCode.Good | 0x480, "good"),  # the overflow bit is not of the value
+        (StatusCode.Good | 0x480, "good"),  # the overflow bit does not affect the quality
         (StatusCode.BadTimeout, "bad/comm-lost"),
     ],
 )
-def test_codes_of_other_servers_keep_their_level(status, quality):
+def test_third_party_status_codes_keep_their_severity(status, quality):
     assert q.describe(quality_of(status)) == quality
 
 
@@ -68,13 +68,13 @@ def test_a_bad_reading_has_no_value_and_an_uncertain_one_has():
     assert data_value(BuiltInType.DOUBLE, None, q.BAD | q.NOT_YET_READ, None, 0).server_time_ns is None
 
 
-def test_a_source_time_is_only_a_trustworthy_one():
+def test_source_time_is_omitted_if_clock_is_not_synchronised():
     doubtful = data_value(BuiltInType.BOOLEAN, True, q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED, 5, 7)
     assert doubtful == DataValue(Variant(BuiltInType.BOOLEAN, True), 0, source_time_ns=None, server_time_ns=7)
 
 
 @pytest.mark.parametrize("number", [1 << 63, -(1 << 63) - 1])
-def test_a_number_that_no_int64_holds_is_no_value(number):
+def test_number_outside_int64_is_out_of_range(number):
     assert data_value(BuiltInType.INT64, number, q.GOOD, None, 7) == DataValue(
         None, StatusCode.BadOutOfRange, server_time_ns=7
     )
@@ -82,7 +82,7 @@ def test_a_number_that_no_int64_holds_is_no_value(number):
     assert data_value(BuiltInType.INT64, inside, q.GOOD, None, 7).value == Variant(BuiltInType.INT64, inside)
 
 
-def test_types_go_both_ways():
+def test_types_round_trip():
     for kind in (ValueType.BOOL, ValueType.INT, ValueType.FLOAT, ValueType.STRING, ValueType.BYTES):
         assert value_type(built_in_type(kind)) is kind
     assert value_type(BuiltInType.UINT16) is ValueType.INT

@@ -1,4 +1,4 @@
-"""Read: values with their quality and times, every attribute, parts of arrays, and what is refused."""
+"""The Read service: values with quality and timestamps, attributes, index ranges and invalid requests."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def site(tmp_path):
     return ServedSite(tmp_path)
 
 
-def test_a_value_comes_with_its_times(site):
+def test_value_has_requested_timestamps(site):
     site.put("press-1/temp", 21.5, source_ns=NOW - 5 * S)
     site.clock.now_ns += S
     assert site.read(TEMP) == [DataValue(Variant(BuiltInType.DOUBLE, 21.5), 0, NOW - 5 * S, NOW)]
@@ -39,17 +39,20 @@ def test_a_value_comes_with_its_times(site):
     assert site.read(TEMP, timestamps_to_return=3) == [DataValue(Variant(BuiltInType.DOUBLE, 21.5))]
 
 
-def test_bad_and_old_values_say_so(site):
+def test_status_of_bad_and_stale_values(site):
     assert site.read(TEMP) == [DataValue(None, StatusCode.BadWaitingForInitialData, None, NOW)]
     site.put("press-1/temp", 21.5)
     site.put("press-1/sp", None, q.BAD | q.COMM_LOST)
-    assert [one.status for one in site.read(TEMP, point("press-1/sp"))] == [0, StatusCode.BadNoCommunication]
-    site.clock.now_ns += 14 * S  # the class is read each second
+    assert [data.status for data in site.read(TEMP, point("press-1/sp"))] == [
+        0,
+        StatusCode.BadNoCommunication,
+    ]
+    site.clock.now_ns += 14 * S  # the scan class has a period of one second
     (old,) = site.read(TEMP)
     assert old == DataValue(Variant(BuiltInType.DOUBLE, 21.5), StatusCode.UncertainLastUsableValue, None, NOW)
 
 
-def test_each_type_has_its_own(site):
+def test_each_value_type_has_its_data_type(site):
     for name, value, kind in [
         ("temp", 1.5, BuiltInType.DOUBLE), ("mode", 2, BuiltInType.INT64), ("run", True, BuiltInType.BOOLEAN),
         ("name", "Ä1", BuiltInType.STRING),
@@ -60,7 +63,7 @@ def test_each_type_has_its_own(site):
         assert site.read(node, attribute=AttributeId.DATA_TYPE)[0].value.value == NodeId(0, int(kind))
 
 
-def test_properties_say_what_the_configuration_says(site):
+def test_properties_reflect_configuration(site):
     (limits, unit) = site.read(point("press-1/temp/EURange"), point("press-1/temp/EngineeringUnits"))
     assert structures.decode_extension(limits.value.value) == structures.Range(low=0, high=200)
     assert structures.decode_extension(unit.value.value).display_name.text == "°C"
@@ -83,14 +86,14 @@ def test_access_depends_on_configuration_and_user(site):
         ],
         timestamps_to_return=3,
     )
-    assert [one.value.value for one in site.ask(request).results] == [3, 3, 1, 1]
-    assert [one.value.value for one in site.ask(request, Session(Role.VIEWER)).results] == [3, 1, 1, 1]
+    assert [data.value.value for data in site.ask(request).results] == [3, 3, 1, 1]
+    assert [data.value.value for data in site.ask(request, Session(Role.VIEWER)).results] == [3, 1, 1, 1]
 
 
 def test_every_attribute_of_every_class(site):
-    """Part 3, 5: each class has its own attributes, and refuses the others."""
+    """Part 3, 5: each node class has its own attributes and rejects the others."""
     common = {1, 2, 3, 4, 6, 7}
-    for node, own in [
+    for node, class_attributes in [
         (NodeId(0, 85), {5, 12}),  # object
         (point("press-1/temp"), {5, 13, 14, 15, 17, 18, 19, 20, 27}),  # variable
         (NodeId(0, 2255), {13, 14, 15, 16, 17, 18, 19, 20, 27}),  # with an array
@@ -100,31 +103,31 @@ def test_every_attribute_of_every_class(site):
         (NodeId(0, 862), {8, 23}),  # data type
         (NodeId(0, 7594), {8, 23}),
     ]:
-        found = {
+        readable = {
             attribute
             for attribute in range(40)
             if site.read(node, attribute=attribute)[0].status != StatusCode.BadAttributeIdInvalid
         }
-        assert found == common | own, node
+        assert readable == common | class_attributes, node
 
 
 def test_the_server_object_is_complete(site):
     todo, status = [NodeId(0, 2253)], {}
     while todo:
         node = todo.pop()
-        for one in site.browse(node, reference_type_id=NodeId(0, 33)).references:
-            todo.append(one.node_id.node_id)
-            if one.node_class == structures.NodeClass.VARIABLE:
-                (found,) = site.read(one.node_id.node_id)
-                status[one.browse_name.name] = found.status
-                assert found.status or found.value is not None, one.browse_name.name
+        for reference in site.browse(node, reference_type_id=NodeId(0, 33)).references:
+            todo.append(reference.node_id.node_id)
+            if reference.node_class == structures.NodeClass.VARIABLE:
+                (result,) = site.read(reference.node_id.node_id)
+                status[reference.browse_name.name] = result.status
+                assert result.status or result.value is not None, reference.browse_name.name
     unread = {name for name, code in status.items() if code}
     assert unread == {"SamplingIntervalDiagnosticsArray", "SessionSecurityDiagnosticsArray"}
     assert {status[name] for name in unread} == {StatusCode.BadNotReadable}
     (namespaces, state) = site.read(NodeId(0, 2255), NodeId(0, 2256))
     assert namespaces.value.value == ["http://opcfoundation.org/UA/", "urn:edge-gateway:g1"]
-    found = structures.decode_extension(state.value.value)
-    assert (found.state, found.current_time) == (structures.ServerState.RUNNING, site.clock.wall_ns())
+    result = structures.decode_extension(state.value.value)
+    assert (result.state, result.current_time) == (structures.ServerState.RUNNING, site.clock.wall_ns())
 
 
 @pytest.mark.parametrize(
@@ -144,12 +147,12 @@ def test_the_server_object_is_complete(site):
         ("0," * 5000, StatusCode.BadIndexRangeInvalid),
     ],
 )
-def test_parts_of_an_array(site, text, expected):
-    (found,) = site.read(NodeId(0, 2255), index_range=text)
-    assert (found.status or found.value.value) == expected
+def test_index_range_of_array(site, text, expected):
+    (result,) = site.read(NodeId(0, 2255), index_range=text)
+    assert (result.status or result.value.value) == expected
 
 
-def test_parts_of_texts_and_of_what_has_none(site):
+def test_index_range_of_string_and_scalar(site):
     site.put("press-1/name", "Press")
     site.put("press-1/temp", 1.5)
     name, temp = site.read(point("press-1/name"), TEMP, index_range="1:2")
@@ -157,7 +160,7 @@ def test_parts_of_texts_and_of_what_has_none(site):
     assert temp.status == StatusCode.BadIndexRangeNoData
 
 
-def test_what_is_refused(site):
+def test_invalid_read_requests_are_rejected(site):
     assert site.read(TEMP, timestamps_to_return=4) == StatusCode.BadTimestampsToReturnInvalid
     assert site.read(TEMP, max_age=-1.0) == StatusCode.BadMaxAgeInvalid
     assert site.read(TEMP, max_age=float("nan")) == StatusCode.BadMaxAgeInvalid
@@ -166,20 +169,20 @@ def test_what_is_refused(site):
     unknown = site.read(
         point("press-1/nothing"), point(""), point("/x"), NodeId(1, 5), NodeId(1, b"x"), NodeId(2, "a/b")
     )
-    assert {one.status for one in unknown} == {StatusCode.BadNodeIdUnknown}
-    asked = structures.ReadValueId(
+    assert {data.status for data in unknown} == {StatusCode.BadNodeIdUnknown}
+    read_value_id = structures.ReadValueId(
         node_id=TEMP, attribute_id=13, data_encoding=QualifiedName(0, "Default XML")
     )
-    answer = site.ask(structures.ReadRequest(nodes_to_read=[asked]))
-    assert answer.results[0].status == StatusCode.BadDataEncodingInvalid
+    response = site.ask(structures.ReadRequest(nodes_to_read=[read_value_id]))
+    assert response.results[0].status == StatusCode.BadDataEncodingInvalid
 
 
-def test_much_else_than_values_is_read_in_turns(site):
+def test_large_read_of_non_point_nodes_is_sliced(site):
     site.put("press-1/temp", 21.5)
-    found = site.read(*[NodeId(0, 2258)] * 1200, TEMP)
-    assert len(found) == 1201
-    assert {one.value.type for one in found[:-1]} == {BuiltInType.DATE_TIME}
-    assert found[-1].value.value == 21.5
+    results = site.read(*[NodeId(0, 2258)] * 1200, TEMP)
+    assert len(results) == 1201
+    assert {data.value.type for data in results[:-1]} == {BuiltInType.DATE_TIME}
+    assert results[-1].value.value == 21.5
 
 
 @pytest.mark.parametrize(
@@ -190,7 +193,7 @@ def test_much_else_than_values_is_read_in_turns(site):
         ("uint64", BuiltInType.UINT64, 1 << 63, -1), ("float64", BuiltInType.DOUBLE, 5, None),
     ],
 )  # fmt: skip
-def test_clients_get_the_type_that_they_know(tmp_path, kind, expected, value, too_much):
+def test_configured_type_is_served(tmp_path, kind, expected, value, too_much):
     site = ServedSite(tmp_path, f'{{"press-1/count": {{type: {kind}}}, "*/*": {{}}}}')
     count = point("press-1/count")
     site.put("press-1/count", value)
@@ -204,19 +207,21 @@ def test_clients_get_the_type_that_they_know(tmp_path, kind, expected, value, to
 @pytest.mark.parametrize(
     ("points", "expected"),
     [
-        ('{"press-1/temp": {type: int32}}', "float32 or float64 for a number with fractions"),
-        ('{"press-1/run": {type: int32}}', "no type: only numbers have a choice"),
+        ('{"press-1/temp": {type: int32}}', "float32 or float64 for a floating-point value"),
+        ('{"press-1/run": {type: int32}}', "no type: it can only be set for numeric points"),
     ],
 )
-def test_a_type_that_does_not_hold_the_tag_is_refused(tmp_path, points, expected):
+def test_type_that_does_not_fit_tag_is_rejected(tmp_path, points, expected):
     with pytest.raises(ConfigErrors, match=expected):
         ServedSite(tmp_path, points)
 
 
-def test_only_types_are_served_that_every_client_knows(site):
-    """Structures of the standard alone: whoever reads them needs no dictionary of ours."""
+def test_only_built_in_types_are_served(site):
+    """Only standard types are used, so clients need no custom type dictionary."""
     for device in ("press-1", "lamp"):
-        for one in site.browse(point(device), reference_type_id=NodeId(0, 47), node_class_mask=2).references:
-            (kind,) = site.read(one.node_id.node_id, attribute=AttributeId.DATA_TYPE)
+        for reference in site.browse(
+            point(device), reference_type_id=NodeId(0, 47), node_class_mask=2
+        ).references:
+            (kind,) = site.read(reference.node_id.node_id, attribute=AttributeId.DATA_TYPE)
             assert kind.value.value.namespace == 0
             assert kind.value.value.identifier <= BuiltInType.BYTE_STRING

@@ -93,7 +93,7 @@ def test_other_reads_are_answered_from_the_cache(plant):
 
 
 @pytest.mark.parametrize(("timeout_hint", "wait_s"), [(0, 2), (60_000, 2), (1000, 0.5)])
-def test_a_silent_device_delays_one_read_for_a_bounded_time(plant, timeout_hint, wait_s):
+def test_unresponsive_device_delays_one_read_for_bounded_time(plant, timeout_hint, wait_s):
     plant.written(10.0)
     header = structures.RequestHeader(timeout_hint=timeout_hint)
     for _ in range(2):

@@ -1,4 +1,4 @@
-"""A reload changes which points clients see. The server, and with it their sessions, goes on."""
+"""A reload changes the exposed points. The server and its sessions keep running."""
 
 import asyncio
 from functools import partial
@@ -27,7 +27,7 @@ expose: [{link: mes, points: {%s}}]
 """
 
 
-def test_a_running_server_takes_other_points_over(tmp_path):
+def test_running_server_applies_new_points(tmp_path):
     config = tmp_path / "gateway.yaml"
 
     async def main(port: int) -> list[object]:
@@ -37,10 +37,10 @@ def test_a_running_server_takes_other_points_over(tmp_path):
         await until(lambda: server_of(gateway, "mes") is not None)
 
         def shows(count: int) -> bool:
-            server = server_of(gateway, "mes")  # None while it starts again
+            server = server_of(gateway, "mes")  # None while it restarts
             return server is not None and server.points == count
 
-        found = []
+        servers = []
         for link, points, count in (
             ("", "d/a: {}", 1),
             ("", "d/*: {}", 2),
@@ -49,31 +49,31 @@ def test_a_running_server_takes_other_points_over(tmp_path):
             config.write_text(CONFIG % (port, link, points))
             gateway._reloader.request()
             await until(partial(shows, count))
-            found.append(server_of(gateway, "mes"))
+            servers.append(server_of(gateway, "mes"))
         gateway._stop.set()
         await task
-        return found
+        return servers
 
     first, second, third = asyncio.run(main(dead_port()))
     assert isinstance(first, OpcUaServer)
     assert second is first
-    assert third is not first  # the link itself says something else
+    assert third is not first  # the link's own settings changed
 
 
-def test_nodes_come_go_and_change(tmp_path):
+def test_reload_adds_removes_and_changes_nodes(tmp_path):
     site = ServedSite(tmp_path, '{"press-1/temp": {}, "press-1/sp": {write: true}}')
-    made_from = site.parts.made_from
+    previous_source = site.parts.made_from
     site.reload('{"press-1/temp": {}, "press-2/temp": {}}')
-    assert site.parts.made_from == made_from
+    assert site.parts.made_from == previous_source
     site.put("press-1/temp", 21.5)
-    temp, other, gone = site.read(point("press-1/temp"), point("press-2/temp"), point("press-1/sp"))
+    temp, other, removed = site.read(point("press-1/temp"), point("press-2/temp"), point("press-1/sp"))
     assert temp.value.value == 21.5
     assert other.status == StatusCode.BadWaitingForInitialData
-    assert gone.status == StatusCode.BadNodeIdUnknown
+    assert removed.status == StatusCode.BadNodeIdUnknown
     assert site.names(point("/"), reference_type_id=NodeId(0, 35)) == ["press-1", "press-2"]
 
 
-def test_a_node_is_the_same_tag_in_a_configuration_in_another_order(tmp_path):
+def test_node_ids_do_not_depend_on_configuration_order(tmp_path):
     tags = ["x: {at: 'hr:0', type: float32}", "y: {at: 'hr:2', type: float32}"]
     for step in (1, -1):
         devices = [
@@ -85,4 +85,4 @@ def test_a_node_is_the_same_tag_in_a_configuration_in_another_order(tmp_path):
         names = ["a/x", "a/y", "b/x", "b/y"]
         for value, name in enumerate(names):
             site.put(name, float(value))
-        assert [one.value.value for one in site.read(*map(point, names))] == [0.0, 1.0, 2.0, 3.0]
+        assert [data.value.value for data in site.read(*map(point, names))] == [0.0, 1.0, 2.0, 3.0]

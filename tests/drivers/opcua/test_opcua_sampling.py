@@ -18,18 +18,18 @@ from tests.drivers.opcua.subscribing import MS, WALL_NS, Client, Plant
 
 
 def watched(*, period_ms=100, interval_ms=1000, kinds=(ValueType.FLOAT,), first=(0.0,), stale_ms=0, **item):
-    """A plant that was read once, and a client with one item and Publish requests enough."""
+    """Return a plant that was scanned once, and a client with one item and enough Publish requests."""
     plant = Plant(*kinds, period_ms=period_ms, stale_ms=stale_ms)
     plant.read(*first)
     client = Client(plant)
     subscription = client.subscribe(interval_ms)
-    found = client.watch(subscription, **item)
+    monitored_item = client.watch(subscription, **item)
     client.ask(100)
-    return plant, client, subscription, found
+    return plant, client, subscription, monitored_item
 
 
 def scans(plant, until_ms, *, every_ms=100, value=float):
-    """Read the plant at its period."""
+    """Scan the plant periodically until `until_ms`."""
     for at_ms in range(every_ms, until_ms, every_ms):
         plant.pass_to(at_ms)
         plant.read(value(at_ms))
@@ -58,7 +58,7 @@ def test_a_slower_item_gets_one_value_for_each_interval():
     assert all(400 <= after - before <= 600 for before, after in pairwise(client.values()))
 
 
-def test_the_last_value_of_an_interval_arrives_although_nothing_is_read_after_it():
+def test_last_value_of_interval_arrives_without_further_scan():
     plant, client, _, _ = watched(sampling_ms=500, size=100, interval_ms=100)
     for at_ms in (510, 620):
         plant.pass_to(at_ms)
@@ -67,7 +67,7 @@ def test_the_last_value_of_an_interval_arrives_although_nothing_is_read_after_it
     assert client.values() == [0.0, 510.0, 620.0]
 
 
-def test_events_between_two_samples_wait_in_a_queue_with_their_own_times():
+def test_events_between_samples_are_queued_with_their_timestamps():
     plant, client, _, _ = watched(sampling_ms=1000, size=10, interval_ms=1000)
     plant.pass_to(2500)
     for at_ms, value in ((2100, 1.0), (2110, 0.0), (2120, 1.0)):
@@ -80,12 +80,12 @@ def test_events_between_two_samples_wait_in_a_queue_with_their_own_times():
 
 
 @pytest.mark.parametrize("more", [{}, {"filter": DataFilter(deadband=0.5)}])
-def test_what_many_clients_ask_for_is_encoded_once(monkeypatch, more):
+def test_value_shared_by_clients_is_encoded_once(monkeypatch, more):
     encoded = []
 
-    def counted(make, *given, **options):
-        encoded.append(given)
-        return make(*given, **options)
+    def counted(make, *args, **options):
+        encoded.append(args)
+        return make(*args, **options)
 
     plant = Plant()
     plant.read(0.0)
@@ -100,13 +100,13 @@ def test_what_many_clients_ask_for_is_encoded_once(monkeypatch, more):
     assert len(encoded) == 9
 
 
-def test_what_did_not_change_is_not_told_again():
+def test_unchanged_value_is_not_reported_again():
     plant, client, _, _ = watched(sampling_ms=0, size=100)
     scans(plant, 3000, value=lambda at_ms: float(at_ms // 1000))
     assert client.values() == [0.0, 1.0, 2.0]
 
 
-def test_a_time_that_no_device_gave_is_not_there():
+def test_source_time_is_absent_if_device_gave_none():
     plant, client, _, _ = watched()
     plant.pass_to(1000)
     ((_, value),) = client.seen
@@ -123,7 +123,7 @@ def test_the_quality_alone_is_a_change():
     assert [value.status for _, value in client.seen] == [0, StatusCode.BadNoCommunication, 0]
 
 
-def test_a_point_that_was_never_read_says_so_first():
+def test_unread_point_reports_waiting_for_initial_data():
     plant = Plant()
     client = Client(plant)
     client.watch(client.subscribe(100))
@@ -133,7 +133,7 @@ def test_a_point_that_was_never_read_says_so_first():
     assert (value.value, value.status) == (None, StatusCode.BadWaitingForInitialData)
 
 
-def test_what_is_no_longer_read_does_not_stay_good():
+def test_stale_value_becomes_uncertain():
     plant, client, _, _ = watched(stale_ms=5000, size=10)
     plant.pass_to(8000)
     assert [value.status for _, value in client.seen] == [0, StatusCode.UncertainLastUsableValue]
@@ -158,7 +158,7 @@ def test_what_is_no_longer_read_does_not_stay_good():
         (ValueType.BYTES, b"\0\1"),
     ],
 )
-def test_each_type_arrives_as_it_is(kind, value):
+def test_each_type_arrives_unchanged(kind, value):
     plant, client, _, _ = watched(kinds=(kind, ValueType.FLOAT), first=(None, 0.0), size=5)
     plant.pass_to(10)
     plant.read(value, 0.0)
@@ -174,7 +174,7 @@ def test_a_number_that_the_type_cannot_hold_is_bad():
     assert (client.seen[-1][1].value, client.seen[-1][1].status) == (None, StatusCode.BadOutOfRange)
 
 
-def test_ten_clients_see_the_same_whenever_they_came():
+def test_clients_see_same_final_value_regardless_of_start_time():
     plant = Plant(period_ms=100)
     plant.read(0.0)
     clients = []
@@ -222,7 +222,7 @@ def test_a_full_queue_may_overwrite_the_newest_and_mark_it():
     ]
 
 
-def test_the_overflow_bit_joins_a_status():
+def test_overflow_bit_is_combined_with_status():
     plant, client, _, _ = watched(size=2)
     for at_ms in (10, 20, 30):
         plant.pass_to(at_ms)
@@ -233,7 +233,7 @@ def test_the_overflow_bit_joins_a_status():
     assert (first.value.value, first.source_time_ns) == (20.0, WALL_NS + 20 * MS)
 
 
-def test_a_shorter_queue_says_what_it_lost():
+def test_shrinking_queue_sets_overflow_bit():
     plant, client, subscription, item = watched(size=10)
     scans(plant, 901)
     subscription.sample(plant.now.monotonic_ns)
@@ -245,7 +245,7 @@ def test_a_shorter_queue_says_what_it_lost():
 # Filters
 
 
-def test_a_deadband_counts_from_what_was_reported():
+def test_deadband_is_relative_to_last_reported_value():
     filter_ = DataFilter(Trigger.STATUS_VALUE, 25.0)
     plant, client, _, _ = watched(size=100, filter=filter_)
     scans(plant, 3000, every_ms=10, value=lambda at_ms: at_ms / 10)
@@ -263,13 +263,13 @@ def test_a_deadband_lets_each_change_of_the_status_pass():
     assert [value.status for _, value in client.seen] == [0, StatusCode.Uncertain, 0]
 
 
-def test_the_trigger_status_is_silent_while_only_the_value_moves():
+def test_status_trigger_ignores_value_changes():
     plant, client, _, _ = watched(size=100, filter=DataFilter(Trigger.STATUS))
     scans(plant, 3000)
     assert client.values() == [0.0]
 
 
-def test_the_trigger_timestamp_tells_a_new_time_of_the_same_value():
+def test_timestamp_trigger_reports_new_timestamp_of_same_value():
     plant, client, _, _ = watched(size=100, filter=DataFilter(Trigger.STATUS_VALUE_TIMESTAMP))
     for at_ms in (100, 200, 300):
         plant.pass_to(at_ms)
@@ -282,9 +282,9 @@ def test_the_trigger_timestamp_tells_a_new_time_of_the_same_value():
     ]
 
 
-def test_percent_is_of_the_range():
-    found = data_filter(1, 2, 5.0, kind=BuiltInType.DOUBLE, value_range=(-100.0, 900.0))
-    assert found == DataFilter(Trigger.STATUS_VALUE, 50.0)
+def test_percent_deadband_is_relative_to_range():
+    result = data_filter(1, 2, 5.0, kind=BuiltInType.DOUBLE, value_range=(-100.0, 900.0))
+    assert result == DataFilter(Trigger.STATUS_VALUE, 50.0)
 
 
 @pytest.mark.parametrize(
@@ -300,16 +300,16 @@ def test_percent_is_of_the_range():
         ((1, 3, 0.0), BuiltInType.DOUBLE, None, StatusCode.BadMonitoredItemFilterInvalid),
     ],
 )
-def test_a_filter_that_does_not_fit_is_refused(asked, kind, value_range, status):
-    with pytest.raises(Refused) as refused:
+def test_invalid_filter_is_rejected(asked, kind, value_range, status):
+    with pytest.raises(Refused) as raised:
         data_filter(*asked, kind=kind, value_range=value_range)
-    assert refused.value.status is status
+    assert raised.value.status is status
 
 
 # Modes and links
 
 
-def test_a_disabled_item_begins_anew():
+def test_disabled_item_restarts_with_empty_queue():
     plant, client, _, item = watched(size=10)
     scans(plant, 500)
     item.set_mode(MonitoringMode.DISABLED)
@@ -321,7 +321,7 @@ def test_a_disabled_item_begins_anew():
     assert client.values() == [400.0]
 
 
-def test_a_sampled_item_waits_until_it_reports():
+def test_sampling_item_queues_until_mode_is_reporting():
     plant, client, _, item = watched(size=2, mode=MonitoringMode.SAMPLING)
     scans(plant, 1500)
     assert client.values() == []

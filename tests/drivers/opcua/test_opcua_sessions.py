@@ -1,4 +1,4 @@
-"""Sessions: who gets one, who keeps it when the connection is gone, and who never does."""
+"""Sessions: creation, authentication, and resumption after a lost connection."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def server(tmp_path, reading) -> AttachedServer:
 
 
 def read(client: AttachedClient) -> Any:
-    """Whether a client is served: 21.5, or the status code."""
-    answer = client.ask(READ(nodes_to_read=VALUES))
-    return answer if isinstance(answer, int) else answer.results[0].value.value
+    """Read a value. Return 21.5 if the client is served, otherwise the status code."""
+    response = client.ask(READ(nodes_to_read=VALUES))
+    return response if isinstance(response, int) else response.results[0].value.value
 
 
-def test_a_lost_connection_is_continued_on_another(server, reading):
+def test_session_resumes_on_new_connection(server, reading):
     first = server.connect(*ENCRYPTED)
     first.log_in()
     assert read(first) == 21.5
@@ -49,7 +49,7 @@ def test_a_lost_connection_is_continued_on_another(server, reading):
     assert not session.is_connected
     second = server.connect(*ENCRYPTED)
     second.client.token, second.client.server_nonce = first.client.token, session.nonce
-    assert read(second) == StatusCode.BadSessionIdInvalid  # not before it is activated there
+    assert read(second) == StatusCode.BadSessionIdInvalid  # it must first be activated on this connection
     assert second.ask(second.client.activate_session()).server_nonce == session.nonce
     assert read(second) == 21.5
     assert reading.closed == []
@@ -64,14 +64,17 @@ def test_a_session_belongs_to_one_certificate_and_user(server):
     thief.client.token, thief.client.server_nonce = first.client.token, session.nonce
     assert thief.ask(thief.client.activate_session()) == StatusCode.BadSecurityChecksFailed
     assert read(thief) == StatusCode.BadSessionIdInvalid
-    again = server.connect(*ENCRYPTED)
-    again.client.token, again.client.server_nonce = first.client.token, session.nonce
+    reconnected = server.connect(*ENCRYPTED)
+    reconnected.client.token, reconnected.client.server_nonce = first.client.token, session.nonce
     other_user = structures.UserNameIdentityToken(user_name=USER[0], password=USER[1].encode())
-    assert again.ask(again.client.activate_session(other_user)) == StatusCode.BadIdentityTokenRejected
+    assert (
+        reconnected.ask(reconnected.client.activate_session(other_user))
+        == StatusCode.BadIdentityTokenRejected
+    )
     assert read(first) == 21.5
 
 
-def test_a_silent_session_ends_and_is_told(server, reading):
+def test_idle_session_times_out_and_services_are_notified(server, reading):
     client = server.connect()
     client.log_in(requested_session_timeout=20_000.0)
     read(client)
@@ -94,14 +97,14 @@ def test_a_closed_session_is_closed(server, reading):
 
 
 @pytest.mark.parametrize(("asked_ms", "given_ms"), [(1.0, 10_000.0), (1e12, 3_600_000.0), (0.0, 3_600_000.0)])
-def test_timeouts_are_revised_to_what_holds(server, asked_ms, given_ms):
+def test_session_timeout_is_clamped(server, asked_ms, given_ms):
     client = server.connect()
     created = client.ask(client.client.create_session(requested_session_timeout=asked_ms))
     assert created.revised_session_timeout == given_ms
     assert created.max_request_message_size == MESSAGE_SIZE_MAX
 
 
-def test_sessions_that_are_never_activated_give_way(server):
+def test_unactivated_sessions_are_evicted(server):
     working = server.connect()
     working.log_in()
     for _ in range(20):
@@ -113,7 +116,7 @@ def test_sessions_that_are_never_activated_give_way(server):
     assert len(server.server.sessions) == 1
 
 
-def test_clients_that_vanish_again_and_again_lock_nobody_out(server, reading):
+def test_repeated_disconnects_do_not_lock_out_other_clients(server, reading):
     working = server.connect()
     working.log_in()
     for number in range(30):
@@ -123,32 +126,32 @@ def test_clients_that_vanish_again_and_again_lock_nobody_out(server, reading):
         server.pass_time(1)
         assert read(working) == 21.5
     assert len(server.server.sessions) == 5
-    assert not any(deletes for _, deletes in reading.closed)  # another session may continue the subscriptions
+    assert not any(deletes for _, deletes in reading.closed)  # another session may transfer the subscriptions
 
 
-def test_a_request_that_waits_can_be_cancelled(server):
+def test_pending_request_can_be_cancelled(server):
     client = server.connect()
     client.log_in()
     late = []
     server.server.services[READ] = lambda session, request, _: late.append((session, request))
     (handle,) = {client.client._count + 1}
     assert client.say(client.client.ask(READ())) == []
-    fault, answer = client.say(client.client.ask(structures.CancelRequest(request_handle=handle)))
-    assert fault.response_header.service_result == StatusCode.BadRequestCancelledByClient
-    assert fault.response_header.request_handle == handle
-    assert answer.cancel_count == 1
+    service_fault, response = client.say(client.client.ask(structures.CancelRequest(request_handle=handle)))
+    assert service_fault.response_header.service_result == StatusCode.BadRequestCancelledByClient
+    assert service_fault.response_header.request_handle == handle
+    assert response.cancel_count == 1
     ((session, request),) = late
     assert not session.answer(request, structures.ReadResponse())
 
 
-def test_an_unactivated_session_answers_nothing_and_ends(server):
+def test_request_on_unactivated_session_fails_and_closes_it(server):
     client = server.connect()
     client.client.created(client.ask(client.client.create_session()))
     assert read(client) == StatusCode.BadSessionNotActivated
     assert client.ask(client.client.activate_session()) == StatusCode.BadSessionIdInvalid
 
 
-def test_who_signs_with_another_key_is_not_the_client(server):
+def test_invalid_client_signature_is_rejected(server):
     client = server.connect(*ENCRYPTED)
     client.client.created(client.ask(client.client.create_session()))
     request = client.client.activate_session()
@@ -167,7 +170,7 @@ def test_who_signs_with_another_key_is_not_the_client(server):
         ),
     ],
 )
-def test_a_session_is_for_whom_the_channel_is(server, changes, status):
+def test_session_must_match_channel_identity(server, changes, status):
     assert server.connect(*ENCRYPTED).log_in(**changes) == status
 
 
@@ -180,31 +183,32 @@ def password_token(**changes: Any) -> structures.UserNameIdentityToken:
     )
 
 
-def test_a_wrong_password_is_refused_and_the_next_one_counts(server):
+def test_correct_password_is_accepted_after_wrong_one(server):
     client = server.connect(*ENCRYPTED)
-    for wrong in (password_token(password=b"wrong"), password_token(user_name="nobody")):
-        assert client.log_in(wrong) == StatusCode.BadUserAccessDenied
+    for wrong_token in (password_token(password=b"wrong"), password_token(user_name="nobody")):
+        assert client.log_in(wrong_token) == StatusCode.BadUserAccessDenied
     assert client.ask(client.client.activate_session(password_token())).server_nonce
 
 
-def test_who_guesses_passwords_waits_longer_and_longer(server):
+def test_repeated_wrong_passwords_increase_delay(server):
     client = server.connect(*ENCRYPTED)
-    wrong = password_token(password=b"a guess")
-    assert {client.log_in(wrong) for _ in range(5)} == {StatusCode.BadUserAccessDenied}
-    assert client.log_in(password_token()) == StatusCode.BadUserAccessDenied  # not even looked at
+    wrong_token = password_token(password=b"a guess")
+    assert {client.log_in(wrong_token) for _ in range(5)} == {StatusCode.BadUserAccessDenied}
+    # the password is not even checked
+    assert client.log_in(password_token()) == StatusCode.BadUserAccessDenied
     other = server.connect(*ENCRYPTED, host="10.0.0.6")
     assert other.log_in(password_token()).server_nonce
     server.pass_time(1.1)
-    assert client.log_in(wrong) == StatusCode.BadUserAccessDenied
+    assert client.log_in(wrong_token) == StatusCode.BadUserAccessDenied
     server.pass_time(1.1)
     assert client.log_in(password_token()) == StatusCode.BadUserAccessDenied
     server.pass_time(1)
     assert client.log_in(password_token()).server_nonce
-    assert client.log_in(wrong) == StatusCode.BadUserAccessDenied
-    assert client.log_in(password_token()).server_nonce  # one slip is nothing
+    assert client.log_in(wrong_token) == StatusCode.BadUserAccessDenied
+    assert client.log_in(password_token()).server_nonce  # a single failure causes no delay
 
 
-def test_who_is_logged_in_has_the_role_of_now(server, tmp_path, reading):
+def test_role_change_and_user_removal_apply_to_open_session(server, tmp_path, reading):
     client = server.connect(*ENCRYPTED)
     client.say(client.client.open(renew=True, lifetime_ms=600_000))
     client.log_in(password_token())
@@ -233,7 +237,7 @@ def test_who_is_logged_in_has_the_role_of_now(server, tmp_path, reading):
             (BASIC, SecurityMode.SIGN),
             password_token(),
             StatusCode.BadIdentityTokenInvalid,
-        ),  # readable on the way
+        ),  # the password would be readable in transit
         (ENCRYPTED, password_token(encryption_algorithm="rot13"), StatusCode.BadIdentityTokenInvalid),
         (
             ENCRYPTED,
@@ -259,12 +263,12 @@ def test_who_is_logged_in_has_the_role_of_now(server, tmp_path, reading):
         (ENCRYPTED, structures.IssuedIdentityToken(), StatusCode.BadIdentityTokenRejected),
     ],
 )
-def test_a_token_that_proves_nothing_has_its_status(server, way, token, status):
+def test_invalid_identity_token_returns_status(server, way, token, status):
     assert server.connect(*way).log_in(token) == status
 
 
 def test_an_encrypted_password_cannot_be_used_again(server):
-    """What was encrypted for one session has the nonce of that session in it."""
+    """An encrypted password contains the nonce of its session."""
     client = server.connect(BASIC, SecurityMode.SIGN)
     client.client.created(client.ask(client.client.create_session()))
     envelope = client.client.envelope
@@ -282,20 +286,22 @@ def test_an_encrypted_password_cannot_be_used_again(server):
 
 
 def test_endpoints_have_the_host_that_the_client_asked_for(server):
-    """Behind NAT and in containers only the client knows it."""
+    """Behind NAT and in containers, only the client knows the host name."""
     client = server.connect()
     for url in ("opc.tcp://plant.example:14840/gw", None):
-        answer = client.ask(structures.GetEndpointsRequest(endpoint_url=url))
-        assert {one.endpoint_url for one in answer.endpoints} == {url or URL}
-        assert len(answer.endpoints) == 7
-        assert all(one.server_certificate == server_identity().certificate for one in answer.endpoints)
-        (found,) = client.ask(structures.FindServersRequest(endpoint_url=url)).servers
-        assert (found.application_uri, list(found.discovery_urls)) == (SERVER_URI, [url or URL])
+        response = client.ask(structures.GetEndpointsRequest(endpoint_url=url))
+        assert {endpoint.endpoint_url for endpoint in response.endpoints} == {url or URL}
+        assert len(response.endpoints) == 7
+        assert all(
+            endpoint.server_certificate == server_identity().certificate for endpoint in response.endpoints
+        )
+        (application,) = client.ask(structures.FindServersRequest(endpoint_url=url)).servers
+        assert (application.application_uri, list(application.discovery_urls)) == (SERVER_URI, [url or URL])
     assert client.ask(structures.GetEndpointsRequest(profile_uris=["https"])).endpoints == []
     assert client.ask(structures.FindServersRequest(server_uris=["urn:other"])).servers == []
 
 
-def test_without_security_there_are_only_questions(tmp_path):
+def test_unsecured_channel_allows_only_discovery(tmp_path):
     server = AttachedServer(tmp_path, Reading(), modes=[SecurityMode.SIGN_AND_ENCRYPT])
     client = server.connect()
     assert len(client.ask(structures.GetEndpointsRequest()).endpoints) == 3
@@ -304,26 +310,26 @@ def test_without_security_there_are_only_questions(tmp_path):
     assert signing.client.errors[0].startswith("BadSecurityModeRejected")
 
 
-def test_while_our_clock_may_be_wrong_it_cuts_nobody_off(server):
-    server.clock.now_ns = -9 * 365 * 86_400 * 10**9  # as after a start without a battery
+def test_certificate_validity_is_not_checked_while_clock_is_unsynchronised(server):
+    server.clock.now_ns = -9 * 365 * 86_400 * 10**9  # as after booting without a clock battery
     assert server.connect(*ENCRYPTED).client.errors[0].startswith("BadCertificateTimeInvalid")
     server.clock.is_synchronised = lambda: False
     assert server.connect(*ENCRYPTED).log_in().server_nonce
 
 
-def test_a_stranger_leaves_its_certificate(server):
-    stranger = server.connect(*ENCRYPTED, name="stranger")
-    assert stranger.client.errors[0].startswith(
+def test_untrusted_client_is_rejected_and_disconnected(server):
+    untrusted = server.connect(*ENCRYPTED, name="stranger")
+    assert untrusted.client.errors[0].startswith(
         "BadCertificateUntrusted: 'Edge Gateway stranger.test' is not"
     )
     server.finish()
-    assert stranger.connection.dropped == "closed"
+    assert untrusted.connection.dropped == "closed"
 
 
 # Requests
 
 
-def test_what_is_no_service_has_its_status(server, caplog):
+def test_unsupported_or_malformed_request_returns_status(server, caplog):
     client = server.connect()
     client.log_in()
     assert client.ask(structures.QueryFirstRequest()) == StatusCode.BadServiceUnsupported
@@ -336,15 +342,15 @@ def test_what_is_no_service_has_its_status(server, caplog):
         (b"", StatusCode.BadServiceUnsupported, 0),
         (b"\1\4\xff\xff", StatusCode.BadServiceUnsupported, 0),
     ):
-        (answer,) = client.say(client.client.ask_raw(body))
-        assert isinstance(answer, structures.ServiceFault)
-        assert (answer.response_header.service_result, answer.response_header.request_handle) == (
+        (response,) = client.say(client.client.ask_raw(body))
+        assert isinstance(response, structures.ServiceFault)
+        assert (response.response_header.service_result, response.response_header.request_handle) == (
             status,
             handle,
         )
     assert read(client) == 21.5
-    refused = [record for record in caplog.records if "refused" in record.message]
-    assert len(refused) == 2  # one for each status, however often
+    rejections = [record for record in caplog.records if "refused" in record.message]
+    assert len(rejections) == 2  # one per status code, however often it occurs
     server.pass_time(3_601)
     client = server.connect()
     caplog.clear()
@@ -352,7 +358,7 @@ def test_what_is_no_service_has_its_status(server, caplog):
     assert len(caplog.records) == 1
 
 
-def test_a_fault_of_a_service_is_one_of_ours(server, reading, caplog):
+def test_exception_in_service_is_internal_error(server, reading, caplog):
     client = server.connect()
     client.log_in()
     server.server.services[READ] = lambda *_: 1 / 0
@@ -360,7 +366,7 @@ def test_a_fault_of_a_service_is_one_of_ours(server, reading, caplog):
     assert "ZeroDivisionError" in caplog.text
 
 
-def test_an_answer_that_the_client_cannot_take_is_a_fault(server):
+def test_response_too_large_for_client_is_service_fault(server):
     client = server.connect()
     client.log_in()
     client.link.session.conversation.send_message_size_max = 1000
@@ -369,38 +375,38 @@ def test_an_answer_that_the_client_cannot_take_is_a_fault(server):
 
 
 @reaches("drivers.opcua.channel.UNSENT_BYTES_MAX")
-def test_who_takes_no_answers_is_dropped(server, monkeypatch):
+def test_client_that_does_not_read_responses_is_dropped(server, monkeypatch):
     monkeypatch.setattr(channel, "UNSENT_BYTES_MAX", 100_000)
     client = server.connect()
     client.log_in()
-    question = READ(nodes_to_read=VALUES * 500)
+    request = READ(nodes_to_read=VALUES * 500)
     for _ in range(200):
-        client.link.link_events(client.link.session.receive(client.client.ask(question), 0))
+        client.link.link_events(client.link.session.receive(client.client.ask(request), 0))
         if client.connection.dropped:
             break
-    assert client.connection.dropped == "it asks on and takes no answers"
+    assert client.connection.dropped == "the client sends requests but does not read responses"
     assert client.link.session._unsent_bytes < 120_000
 
 
-def test_without_a_user_nobody_gets_in_unless_that_is_allowed(tmp_path, reading):
+def test_anonymous_login_is_rejected_unless_allowed(tmp_path, reading):
     server = AttachedServer(tmp_path, reading, anonymous=None)
     for token in (None, structures.AnonymousIdentityToken(policy_id="anonymous")):
         client = server.connect(*ENCRYPTED)
         assert client.log_in(token) == StatusCode.BadIdentityTokenRejected
         assert read(client) == StatusCode.BadSessionNotActivated
     (endpoint, *_) = client.ask(structures.GetEndpointsRequest()).endpoints
-    assert [one.policy_id for one in endpoint.user_identity_tokens] == ["username", "certificate"]
+    assert [policy.policy_id for policy in endpoint.user_identity_tokens] == ["username", "certificate"]
     user = structures.UserNameIdentityToken(user_name=USER[0], password=USER[1].encode())
     assert not isinstance(server.connect(*ENCRYPTED).log_in(user), int)
 
 
-def test_a_token_of_nobody_is_refused(server):
+def test_unknown_authentication_token_is_rejected(server):
     client = server.connect()
     client.client.token = NodeId(0, bytes(NONCE_SIZE))
     assert read(client) == StatusCode.BadSessionIdInvalid
 
 
-def test_a_certificate_that_ends_soon_is_told_each_day(server, caplog):
+def test_expiring_certificate_is_logged_daily(server, caplog):
     days = 86_400 * 10**9
     server.server.endpoints.identity = server_identity()._replace(ends_ns=server.clock.wall_ns() + 92 * days)
     server.pass_time(1.5 * 86_400)
@@ -409,7 +415,7 @@ def test_a_certificate_that_ends_soon_is_told_each_day(server, caplog):
     assert [record.days_left for record in caplog.records] == [89, 88]
 
 
-def test_people_read_along_on_an_encrypted_channel_but_no_secrets(server):
+def test_frame_monitor_decodes_encrypted_channel_without_secrets(server):
     server.server.frames.watch(0, 60 * 10**9)
     client = server.connect(*ENCRYPTED)
     client.log_in(password_token())
@@ -418,18 +424,18 @@ def test_people_read_along_on_an_encrypted_channel_but_no_secrets(server):
     client.ask(structures.QueryFirstRequest())
     client.say(b"GET / HTTP/1.1\r\n")
     frames, _ = server.server.frames.read(0)
-    shown = [frame.text.partition(": ")[2] for frame in frames]
-    assert [one.split()[1] for one in shown[:4]] == [
+    texts = [frame.text.partition(": ")[2] for frame in frames]
+    assert [text.split()[1] for text in texts[:4]] == [
         "CreateSessionRequest",
         "CreateSessionResponse",
         "ActivateSessionRequest",
         "ActivateSessionResponse",
     ]
-    one = "{node_id=ns=1;s=press-1/temp, attribute_id=Value}"
-    assert shown[4].endswith(f" ReadRequest nodes_to_read=[{', '.join([one] * 8)}, and 12 more]")
-    assert "results=[21.5 2026-05-01T00:00:00" in shown[5]
-    assert shown[7].endswith("ServiceFault BadServiceUnsupported")
-    assert shown[8].startswith("BadTcpMessageTypeInvalid: no OPC UA")
+    node_text = "{node_id=ns=1;s=press-1/temp, attribute_id=Value}"
+    assert texts[4].endswith(f" ReadRequest nodes_to_read=[{', '.join([node_text] * 8)}, and 12 more]")
+    assert "results=[21.5 2026-05-01T00:00:00" in texts[5]
+    assert texts[7].endswith("ServiceFault BadServiceUnsupported")
+    assert texts[8].startswith("BadTcpMessageTypeInvalid: not an OPC UA message")
     everything = "".join(frame.text + bytes.fromhex(frame.hex).decode(errors="replace") for frame in frames)
     assert USER[1] not in everything
     assert client.client.token.identifier not in b"".join(bytes.fromhex(frame.hex) for frame in frames)

@@ -1,4 +1,4 @@
-"""The services of subscriptions and monitored items, as requests of a client."""
+"""The Subscription and MonitoredItem services, tested through client requests."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def site(tmp_path):
     return site
 
 
-def test_many_items_are_created_in_turns_and_report_after_the_answer(site):
+def test_many_items_are_created_in_slices_and_report_after_response(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     request = client.items(subscription, *[point("press-1/temp")] * (2 * TURN + 1))
@@ -30,7 +30,7 @@ def test_many_items_are_created_in_turns_and_report_after_the_answer(site):
     assert create(client, request, site.clock.wall_ns()) is None
     client.publish()
     pass_time(site, 1)
-    assert len(client.answers) == 1  # that the subscription lives: the client knows no item yet
+    assert len(client.answers) == 1  # a keep-alive: the client does not know any item yet
     assert client.values == []
     site.finish()
     results = structures.decode(structures.encode(client.answers[-1])).results
@@ -40,21 +40,21 @@ def test_many_items_are_created_in_turns_and_report_after_the_answer(site):
     assert client.values == [20.0] * (2 * TURN + 1)
 
 
-def test_many_items_are_modified_in_turns(site):
+def test_many_items_are_modified_in_slices(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
-    made = client.monitor(subscription, *[point("press-1/temp")] * (TURN + 1))
+    created = client.monitor(subscription, *[point("press-1/temp")] * (TURN + 1))
     request = structures.ModifyMonitoredItemsRequest(
         subscription_id=subscription,
         timestamps_to_return=2,
         items_to_modify=[
             structures.MonitoredItemModifyRequest(
-                monitored_item_id=one.monitored_item_id,
+                monitored_item_id=result.monitored_item_id,
                 requested_parameters=structures.MonitoringParameters(
                     client_handle=8, sampling_interval=5000.0, queue_size=10
                 ),
             )
-            for one in made
+            for result in created
         ],
     )
     assert site.services[type(request)](client, request, site.clock.wall_ns()) is None
@@ -76,16 +76,16 @@ def test_a_subscription_may_be_deleted_while_its_items_are_created(site):
     assert create(client, request, site.clock.wall_ns()) is None
     client.ask(structures.DeleteSubscriptionsRequest(subscription_ids=[subscription]))
     site.finish()
-    (refusal,) = [one for one in client.answers if isinstance(one, ServiceError)]
-    assert refusal.status == StatusCode.BadSubscriptionIdInvalid
+    (error,) = [response for response in client.answers if isinstance(response, ServiceError)]
+    assert error.status == StatusCode.BadSubscriptionIdInvalid
     assert [level.depth for level in site.server.levels() if level.bound.noun == "opcua_server_items"] == [0]
 
 
 def test_a_client_subscribes_to_points_and_to_the_clock(site):
     client = Client(site)
-    made = client.subscribe()
-    assert (made.revised_publishing_interval, made.revised_lifetime_count) == (1000.0, 100)
-    temp, clock = client.monitor(made.subscription_id, point("press-1/temp"), CURRENT_TIME, queue_size=1)
+    created = client.subscribe()
+    assert (created.revised_publishing_interval, created.revised_lifetime_count) == (1000.0, 100)
+    temp, clock = client.monitor(created.subscription_id, point("press-1/temp"), CURRENT_TIME, queue_size=1)
     assert (temp.status_code, temp.revised_sampling_interval, temp.revised_queue_size) == (0, 1000.0, 1)
     assert clock.status_code == 0
     client.publish()
@@ -101,14 +101,14 @@ def test_a_client_subscribes_to_points_and_to_the_clock(site):
 def test_a_sampling_interval_is_never_shorter_than_the_scan(site):
     client = Client(site)
     subscription = client.subscribe(requested_publishing_interval=2500.0).subscription_id
-    asked = (0.0, 100.0, 3000.0, -1.0, float("nan"), float("inf"))
-    got = [
-        client.monitor(subscription, point("press-1/temp"), sampling_interval=one)[
+    requested = (0.0, 100.0, 3000.0, -1.0, float("nan"), float("inf"))
+    revised = [
+        client.monitor(subscription, point("press-1/temp"), sampling_interval=interval)[
             0
         ].revised_sampling_interval
-        for one in asked
+        for interval in requested
     ]
-    assert got == [1000.0, 1000.0, 3000.0, 2500.0, 2500.0, 86_400_000.0]
+    assert revised == [1000.0, 1000.0, 3000.0, 2500.0, 2500.0, 86_400_000.0]
 
 
 @pytest.mark.parametrize(
@@ -135,11 +135,11 @@ def test_unknown_nodes_are_named_and_the_others_are_monitored(site):
     nodes = (point("press-1/temp"), point("press-9/temp"), NodeId(0, 999_999), point("press-1/sp"))
     results = client.monitor(client.subscribe().subscription_id, *nodes)
     unknown = StatusCode.BadNodeIdUnknown
-    assert [one.status_code for one in results] == [0, unknown, unknown, 0]
+    assert [result.status_code for result in results] == [0, unknown, unknown, 0]
 
 
 @reaches("drivers.opcua.subscriptions.monitoring.ITEMS_MAX")
-def test_requests_that_make_no_sense_fail_as_a_whole(site):
+def test_invalid_requests_fail_with_service_fault(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     node = point("press-1/temp")
@@ -159,7 +159,7 @@ def test_requests_that_make_no_sense_fail_as_a_whole(site):
         assert client.ask(request) == StatusCode.BadNothingToDo
 
 
-def test_lists_longer_than_anybody_needs_are_refused(site):
+def test_oversized_lists_are_rejected(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     many = [subscription] * 10_001
@@ -203,17 +203,17 @@ def test_items_are_modified_linked_switched_and_deleted(site):
             links_to_remove=[second.monitored_item_id],
         )
     )
-    wrong = StatusCode.BadMonitoredItemIdInvalid
-    assert (linked.remove_results, linked.add_results) == ([wrong], [0, wrong])
+    invalid_id = StatusCode.BadMonitoredItemIdInvalid
+    assert (linked.remove_results, linked.add_results) == ([invalid_id], [0, invalid_id])
     switched = client.ask(
         structures.SetMonitoringModeRequest(
             subscription_id=subscription, monitoring_mode=2, monitored_item_ids=[first.monitored_item_id, 99]
         )
     )
-    assert switched.results == [0, wrong]
+    assert switched.results == [0, invalid_id]
     client.publish()
     pass_time(site, 1)
-    assert client.values == [20.0]  # what it had sampled, before there was a link
+    assert client.values == [20.0]  # the value sampled before the link existed
     site.put("press-1/temp", 21.0)
     client.publish()
     pass_time(site, 5)
@@ -223,41 +223,41 @@ def test_items_are_modified_linked_switched_and_deleted(site):
             subscription_id=subscription, monitored_item_ids=[first.monitored_item_id] * 2
         )
     )
-    assert deleted.results == [0, wrong]
+    assert deleted.results == [0, invalid_id]
 
 
-def test_only_the_same_user_takes_a_subscription_over(site):
-    owner, other, nobody = Client(site), Client(site, "bob"), Client(site, "")
+def test_only_same_user_can_transfer_subscription(site):
+    owner, other, anonymous = Client(site), Client(site, "bob"), Client(site, "")
     subscription = owner.subscribe().subscription_id
-    take = structures.TransferSubscriptionsRequest(subscription_ids=[subscription, 99])
-    for stranger in (other, nobody):
-        results = stranger.ask(take).results
-        assert [one.status_code for one in results] == [
+    transfer = structures.TransferSubscriptionsRequest(subscription_ids=[subscription, 99])
+    for other_client in (other, anonymous):
+        results = other_client.ask(transfer).results
+        assert [result.status_code for result in results] == [
             StatusCode.BadUserAccessDenied,
             StatusCode.BadSubscriptionIdInvalid,
         ]
-    assert Client(site).ask(take).results[0].status_code == 0
+    assert Client(site).ask(transfer).results[0].status_code == 0
 
 
-def test_nobody_in_particular_needs_the_same_application(site):
+def test_anonymous_transfer_requires_same_application(site):
     subscription = Client(site, "").subscribe().subscription_id
-    take = structures.TransferSubscriptionsRequest(subscription_ids=[subscription])
+    transfer = structures.TransferSubscriptionsRequest(subscription_ids=[subscription])
     other = Client(site, "")
     other.certificate = b"of another one"
-    assert other.ask(take).results[0].status_code == StatusCode.BadUserAccessDenied
-    assert Client(site, "").ask(take).results[0].status_code == 0
+    assert other.ask(transfer).results[0].status_code == StatusCode.BadUserAccessDenied
+    assert Client(site, "").ask(transfer).results[0].status_code == 0
 
 
-def test_publish_says_what_became_of_acknowledgements_and_republish_repeats(site):
+def test_publish_returns_acknowledgement_results_and_republish_resends(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     client.monitor(subscription, point("press-1/temp"))
     client.publish()
     pass_time(site, 1)
-    again = client.ask(
+    republished = client.ask(
         structures.RepublishRequest(subscription_id=subscription, retransmit_sequence_number=1)
     )
-    assert again.notification_message.sequence_number == 1
+    assert republished.notification_message.sequence_number == 1
     client.publish((subscription, 1), (subscription, 1))
     site.put("press-1/temp", 22.0)
     pass_time(site, 1)
@@ -267,16 +267,16 @@ def test_publish_says_what_became_of_acknowledgements_and_republish_repeats(site
     assert client.ask(missing) == StatusCode.BadMessageNotAvailable
 
 
-def test_a_publish_request_runs_out(site):
+def test_publish_request_times_out(site):
     client = Client(site)
     client.subscribe(requested_publishing_interval=5000.0)
     client.publish(timeout=1500)
     pass_time(site, 5)
-    (answer,) = client.answers
-    assert answer.response_header.service_result == StatusCode.BadTimeout
+    (response,) = client.answers
+    assert response.response_header.service_result == StatusCode.BadTimeout
 
 
-def test_a_reload_keeps_what_stays_and_says_what_has_gone(site):
+def test_reload_keeps_remaining_items_and_reports_removed_nodes(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     client.monitor(subscription, point("press-1/temp"), point("press-2/temp"), queue_size=5)
@@ -289,15 +289,15 @@ def test_a_reload_keeps_what_stays_and_says_what_has_gone(site):
     site.server.bind(site.image.snapshot)
     site.put("press-1/temp", 30.0)
     pass_time(site, 1)
-    found = [
+    notifications = [
         (value.value and value.value.value, value.status)
         for _, value in values_of(_Message(client.answers[1].notification_message))
     ]
-    # That it was not read yet in its new place is not told.
-    assert found == [(None, StatusCode.BadNodeIdUnknown), (30.0, 0)]
+    # The not-yet-read state of the point in its new layout is not reported.
+    assert notifications == [(None, StatusCode.BadNodeIdUnknown), (30.0, 0)]
 
 
-def test_a_tag_that_nobody_reads_after_a_reload_does_not_stay_good(site):
+def test_tag_not_scanned_after_reload_does_not_stay_good(site):
     client = Client(site)
     client.monitor(client.subscribe().subscription_id, point("press-1/temp"))
     for _ in range(3):
@@ -319,20 +319,20 @@ SERVER, GET_MONITORED_ITEMS, RESEND_DATA = NodeId(0, 2253), NodeId(0, 11492), No
 
 
 def call(client, method, subscription, kind=BuiltInType.UINT32):
-    asked = structures.CallMethodRequest(
+    method_request = structures.CallMethodRequest(
         object_id=SERVER, method_id=method, input_arguments=[Variant(kind, subscription)]
     )
-    (result,) = client.ask(structures.CallRequest(methods_to_call=[asked])).results
+    (result,) = client.ask(structures.CallRequest(methods_to_call=[method_request])).results
     return result
 
 
-def test_clients_ask_what_they_monitor_and_get_it_once_more(site):
+def test_get_monitored_items_and_resend_data(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     first, second = client.monitor(subscription, point("press-1/temp"), point("press-1/sp"), client_handle=9)
-    ours, theirs = call(client, GET_MONITORED_ITEMS, subscription).output_arguments
-    assert ours.value == [first.monitored_item_id, second.monitored_item_id]
-    assert theirs.value == [9, 9]
+    server_handles, client_handles = call(client, GET_MONITORED_ITEMS, subscription).output_arguments
+    assert server_handles.value == [first.monitored_item_id, second.monitored_item_id]
+    assert client_handles.value == [9, 9]
     client.publish()
     client.publish()
     pass_time(site, 1)
@@ -342,7 +342,7 @@ def test_clients_ask_what_they_monitor_and_get_it_once_more(site):
     assert client.values == [20.0, 50.0, 20.0, 50.0]
 
 
-def test_nobody_asks_for_the_items_of_others(site):
+def test_client_cannot_query_items_of_another_session(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     for method in (GET_MONITORED_ITEMS, RESEND_DATA):
@@ -351,7 +351,7 @@ def test_nobody_asks_for_the_items_of_others(site):
             call(client, method, subscription, BuiltInType.INT32).status_code == StatusCode.BadInvalidArgument
         )
     assert site.names(NodeId(0, 2253), node_class_mask=4) == ["GetMonitoredItems", "ResendData"]
-    assert [one.value.value for one in site.read(GET_MONITORED_ITEMS, RESEND_DATA, attribute=21)] == [
+    assert [data.value.value for data in site.read(GET_MONITORED_ITEMS, RESEND_DATA, attribute=21)] == [
         True,
         True,
     ]

@@ -1,4 +1,4 @@
-"""Clients that nobody here wrote subscribe, and ask what many servers answer wrongly."""
+"""Third-party clients subscribe, and send requests that many servers handle incorrectly."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ NODES = [f"{name.lower()}=ns=1;s=plant/{name}" for name in ("Ramp", "Plain", "Na
 
 
 class Seen:
-    """What asyncua hands over."""
+    """An asyncua subscription handler that collects values."""
 
     def __init__(self, wanted: int) -> None:
         self.values: list[object] = []
@@ -45,7 +45,7 @@ class Seen:
 
 
 async def work_with_asyncua(url: str, folder: Path, policy: str) -> tuple[Seen, float, float]:
-    """Fifty values that came, what is read after a write, and the result of a method."""
+    """Return fifty received values, the value read after a write, and the result of a method call."""
     from asyncua import Client, ua
     from asyncua.crypto import security_policies
 
@@ -102,7 +102,7 @@ def test_asyncua_reads_writes_subscribes_and_calls_over_each_policy(tmp_path, po
 
 
 async def happen(server: OpcUaServer) -> None:
-    """What the questions about events expect."""
+    """Keep reporting the events that the conformance checks expect."""
     hub = server._point_services.events
     while True:
         for kind, name, severity in ((DEVICE_FAILURE, "pump 1", 900), (BASE, "door 1", 100)):
@@ -118,11 +118,11 @@ async def happen(server: OpcUaServer) -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_every_question_of_a_stranger_has_the_answer_of_the_standard(tmp_path):
-    """The shared questions, asked with node-opcua."""
+def test_conformance_checks_pass(tmp_path):
+    """Run the shared conformance checks with node-opcua."""
     peer = require("node-opcua")
     if not QUESTIONS.is_file():
-        pytest.skip(f"{QUESTIONS} is not there")
+        pytest.skip(f"{QUESTIONS} is missing")
 
     async def scenario(folder: Path) -> bytes:
         async with live_plant(folder, has_journal=True) as server:
@@ -149,13 +149,13 @@ def test_every_question_of_a_stranger_has_the_answer_of_the_standard(tmp_path):
 
     def wrong_answers(name: str) -> dict[str, dict]:
         (tmp_path / name).mkdir()
-        answers = json.loads(asyncio.run(scenario(tmp_path / name)))
-        assert len(answers) == 41
-        return {one["question"]: one for one in answers if not one["ok"]}
+        results = json.loads(asyncio.run(scenario(tmp_path / name)))
+        assert len(results) == 41
+        return {result["question"]: result for result in results if not result["ok"]}
 
-    # A count in real seconds is one short where the machine stands for 0.3 s: it must be wrong twice.
-    wrong = wrong_answers("first")
-    if wrong and all(re.search(r" in \d+ s", question) for question in wrong):
-        again = wrong_answers("second")
-        wrong = {question: again[question] for question in wrong if question in again}
-    assert wrong == {}
+    # A count over real time is one short if the machine stalls for 0.3 s, so it must fail twice.
+    failed = wrong_answers("first")
+    if failed and all(re.search(r" in \d+ s", check) for check in failed):
+        failed_again = wrong_answers("second")
+        failed = {check: failed_again[check] for check in failed if check in failed_again}
+    assert failed == {}

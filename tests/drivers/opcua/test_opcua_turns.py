@@ -1,4 +1,4 @@
-"""Large requests are answered in turns, each with a bounded amount of work."""
+"""Large requests are processed in slices, with a bounded amount of work per event loop iteration."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ def site(tmp_path_factory):
 
 
 def answer(site, request, session, monkeypatch):
-    """Return the response, and the most nodes that were looked up in one turn."""
+    """Return the response, and the largest number of node lookups in one event loop iteration."""
     lookups, find = [0], AddressSpace.find
 
     def counted(space, node_id):

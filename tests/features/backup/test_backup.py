@@ -248,8 +248,7 @@ def test_segment_replaced_during_the_backup_is_not_missed(
 
     monkeypatch.setattr(collect, "_open", rename_then_open)
     box.save(tmp_path / "gw")
-    # verified
-    names = {item.name for item in verify(tmp_path / "gw").manifest.files}  # type: ignore[union-attr]
+    names = {item.name for item in verify(tmp_path / "gw").manifest.files}  # type: ignore[union-attr]  # verified
     assert f"journal/normal/{first.name}" not in names
     assert f"journal/normal/{replaced.name}" in names
     assert len(names) == len(set(names))

@@ -278,5 +278,5 @@ def test_pairing_code_expires(server: RunningServer, monkeypatch: pytest.MonkeyP
 
 def test_no_code_is_shown_if_the_server_is_unreachable(server: RunningServer) -> None:
     server.stop()
-    with pytest.raises(SourceUnavailable, match="cannot reach .*: Connection refused"):
+    with pytest.raises(SourceUnavailable, match=r"cannot reach .*: Connection refused"):
         server.begin_pairing("pump-7")

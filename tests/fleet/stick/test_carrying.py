@@ -129,7 +129,7 @@ def test_no_updates_an_archive_and_two_folders_give_different_errors(gateway, st
     (loaded / "pieces" / f"{FOLDER_NAME}.zip").touch()
     with pytest.raises(FleetError, match="unpack the archive"):
         import_stick(loaded / "pieces", gateway.locations)
-    with pytest.raises(FleetError, match="cannot read .*: No such file"):
+    with pytest.raises(FleetError, match=r"cannot read .*: No such file"):
         import_stick(stick / "typo", gateway.locations)
 
 

@@ -45,8 +45,7 @@ class SlowPlant(Site):
         )
 
     def value_objection(self, command: Command) -> str:
-        # numbers here
-        return "" if command.value <= self.room else "found too much"  # type: ignore[operator]
+        return "" if command.value <= self.room else "found too much"  # type: ignore[operator]  # numbers here
 
     async def write(self, command: Command, _on_sent: Callable[[], None]) -> CommandResult:
         self.written.append(command.value)

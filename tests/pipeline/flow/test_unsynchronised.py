@@ -25,8 +25,7 @@ WHERE = layout()
 def passed_on(**more: object) -> tuple[Rig, Batch]:
     """Put two device values into a hub. Return the rig and the batch that the hub passes to the uplinks."""
     rig = Rig(stream("all", WHERE), layouts=(WHERE,))
-    # by name
-    rig.hub.put(Batch(layout=WHERE, values=(1, 2), received_ns=THEN, kind=Kind.EVENT, **more))  # type: ignore[arg-type]
+    rig.hub.put(Batch(layout=WHERE, values=(1, 2), received_ns=THEN, kind=Kind.EVENT, **more))  # type: ignore[arg-type]  # by name
     return rig, rig.paper.records[-1][2]
 
 

@@ -89,8 +89,7 @@ class Bench:
         self.journal.commit()
         return numbers
 
-    # keywords passed on as they are
-    def append(self, *, stream: str = "a", lane: Priority = N, layout: Layout = LAYOUT):  # type: ignore[no-untyped-def]
+    def append(self, *, stream: str = "a", lane: Priority = N, layout: Layout = LAYOUT):  # type: ignore[no-untyped-def]  # keywords passed on as they are
         self.seq += 1
         batch = Batch(
             layout=layout,

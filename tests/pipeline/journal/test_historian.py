@@ -48,8 +48,7 @@ def lived(moves: list[tuple[str, int, object]]) -> Past:
     past = Past()
     for verb, number, more in moves:
         if verb == "pump":
-            # as drawn
-            past.put(PUMP, (float(number), float(-number)), quality=more, is_committed=False)  # type: ignore[arg-type]
+            past.put(PUMP, (float(number), float(-number)), quality=more, is_committed=False)  # type: ignore[arg-type]  # as drawn
         elif verb == "fan":
             past.put(FAN, (float(number),), streams=str(more), is_committed=False)
         elif verb == "event":
@@ -443,8 +442,7 @@ def test_records_from_before_the_clock_was_set_are_found_at_their_true_time() ->
         (1.0, 0), (2.0, 60 * S),
     ]  # fmt: skip
     assert [row for row in past.ask(from_ns=0, to_ns=2000 * S) if isinstance(row, Sample)] == []
-    # spans
-    means = [row.mean for row in past.ask(from_ns=true_ns, to_ns=true_ns + 120 * S, every_ns=60 * S)]  # type: ignore[union-attr]
+    means = [row.mean for row in past.ask(from_ns=true_ns, to_ns=true_ns + 120 * S, every_ns=60 * S)]  # type: ignore[union-attr]  # spans
     assert means == [1.0, 2.0]
 
 

@@ -28,8 +28,7 @@ class Keeping(Bench):
         real = Journal.__init__
 
         def init(journal: Journal, *args: object, **kwargs: object) -> None:
-            # passed on
-            real(journal, *args, history_keep_ns=keep_ns, history_max_bytes=max_bytes, **kwargs)  # type: ignore[arg-type]
+            real(journal, *args, history_keep_ns=keep_ns, history_max_bytes=max_bytes, **kwargs)  # type: ignore[arg-type]  # passed on
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Journal, "__init__", init)

@@ -81,8 +81,7 @@ def test_every_value_lies_in_the_time_range_of_its_chunk() -> None:
         assert len(index.chunks) >= segment.size // 8192
         for chunk in index.chunks:
             assert chunk.low_ns <= bench.clock.wall_ns() <= chunk.high_ns
-    # seen above
-    runs = [run.epoch for segment in lane.log.segments() for run in lane.places.of(segment).runs]  # type: ignore[union-attr]
+    runs = [run.epoch for segment in lane.log.segments() for run in lane.places.of(segment).runs]  # type: ignore[union-attr]  # seen above
     assert sorted(set(runs)) == [1, 2]
 
 

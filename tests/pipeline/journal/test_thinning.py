@@ -68,8 +68,7 @@ def test_outage_is_covered_evenly_and_each_gap_has_a_count(settings: object) -> 
         assert missing(record, 0) == missing(record, 1) == seq - before - 1, seq
         before = seq
     stats = bench.journal.stats().lanes[0]
-    # a parameter of pytest
-    assert stats.size_bytes <= BOUND + settings.segment_bytes  # type: ignore[attr-defined]
+    assert stats.size_bytes <= BOUND + settings.segment_bytes  # type: ignore[attr-defined]  # a parameter of pytest
     assert (cursor.dropped, cursor.thinned) == (0, 2 * (6000 - len(records)))
     old = positions[1 : len(positions) // 2]
     steps = [b - a for a, b in itertools.pairwise(old)]

@@ -72,8 +72,8 @@ TYPE = '"hr:1020", type: '
     [
         ("current-l2: 1.011", "current-l2: 1.012", "found current-l2 = 1.011, good, expected 1.012, good"),
         ("power: 98.661", "power: {value: null, quality: bad/invalid}", "98.661, good, expected None, bad"),
-        ("power: 98.661", "pover: 98.661", "found no tag pover in the map, expected a tag that the "
-        "map defines"),
+        ("power: 98.661", "pover: 98.661", ("found no tag pover in the map, expected a tag that the "
+        "map defines")),
         (POWER, '"hr:1020": "0001"', "found power with some of its input data missing"),
         (POWER, '"hr:1020": "000181"', "found 3 bytes at hr:1020, expected two for each register"),
         (POWER, '"hr:1018": "0001 8165"', "'hr:1018', expected each key only once"),

@@ -93,8 +93,8 @@ def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
         ("given: {pump/mode: 1}, uplink: local, expect: {b/pump/mode: '2'}", ["- 2", "+ 1"]),
         ("given: {pump/flaw: 2}, expect: {}", ["+ no tag pump/flaw", "did you mean 'flow'"]),
         ("given: {pomp/flow: 2}, expect: {}", ["+ no device pomp", "- pump"]),
-        ('given: {pump: {"hr:0": "4366"}}, '
-        'expect: {}', ["+ only hr:0", "- all the data needed for at least one tag"]),
+        (('given: {pump: {"hr:0": "4366"}}, '
+        'expect: {}'), ["+ only hr:0", "- all the data needed for at least one tag"]),
         ("given: {pump/flow: {value: 2, quality: god}}, expect: {}", ["+ 'god'", "- good, uncertain, bad"]),
         ("SET: '60'}, written: {pump/flow: 2}", ["- pump/flow: 2", "+ pump/flow: 1"]),
         ("SET: '60'}, sent: ['06 0002 0002']", ["- 06 00 02 00 02", "+ 06 00 02 00 01"]),

@@ -340,15 +340,15 @@ def test_nothing_is_put_under_storage_back_pressure(tmp_path: Path) -> None:
         (("a: {expr: pump-1/x + 1}",), "'pump-1/x' at character 1, expected device/tag, or a tag of hall"),
         (("a: {expr: stuck(pump-1/u)}",),
          "the name 'stuck' at character 1, expected every: 15m or over: 1h next to expr"),
-        (("a: {expr: max(pump-1/u)}",), "to aggregate one tag over time, add every: 15m or over: 1h "
-        "next to expr"),
+        (("a: {expr: max(pump-1/u)}",), ("to aggregate one tag over time, add every: 15m or over: 1h "
+        "next to expr")),
         (("a: {expr: pump-1/u/2}",), "the name 'pump-1/u/2' at character 1"),
         (("a: {expr: 2 * pump-1/u-1}",), "the name 'pump-1/u-1' at character 5"),
-        (("a: {expr: value / 2}",), "'value' is the device's value and exists only for a tag with "
-        "an address"),
+        (("a: {expr: value / 2}",), ("'value' is the device's value and exists only for a tag with "
+        "an address")),
         (("a: {expr: pump-1/on + 1}",), "a boolean ('pump-1/on') at character 1, expected a number"),
-        (("a: {expr: pump-1/u > 1}",), "returns a boolean, expected a number, or a different type "
-        "under result:"),
+        (("a: {expr: pump-1/u > 1}",), ("returns a boolean, expected a number, or a different type "
+        "under result:")),
         (("a: {expr: sum(pomp-*/u)}",), "'pomp-*/u', which matches 0 at character 5"),
         (("a: {expr: pump-1/u, write: {}}",), "write on a calculated tag"),
         (("a: {expr: pump-1/u, start: 1}",), "start without prev in the expression"),

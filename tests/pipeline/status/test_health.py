@@ -39,8 +39,7 @@ class Watched:
         self.clock = Clock()
         resolved_site = site or SimpleNamespace(links={}, uplinks={}, feature_sections={}, left_out=())
         read: Callable[[Callable[[], None]], None] = lambda work: work()  # noqa: E731 - runs inline
-        # a stand-in
-        self.part = ClockAndCertificates(lambda: resolved_site, clock=self.clock, read_files=read)  # type: ignore[arg-type]
+        self.part = ClockAndCertificates(lambda: resolved_site, clock=self.clock, read_files=read)  # type: ignore[arg-type]  # a stand-in
 
     def after(self, seconds: int) -> tuple[str, ...]:
         """Advance by `seconds` and return the warnings."""

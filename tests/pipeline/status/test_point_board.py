@@ -53,8 +53,7 @@ def test_counts_match_the_individual_points(data: st.DataObject) -> None:
                 kind=Kind.SCAN if columns is None else Kind.EVENT, received_ns=read_ns, monotonic_ns=read_ns,
             )  # fmt: skip
             image.update(batch)
-    # a stand-in
-    board = PointBoard({"fast": SimpleNamespace(every_ns=S)}, clock=Clock())  # type: ignore[dict-item]
+    board = PointBoard({"fast": SimpleNamespace(every_ns=S)}, clock=Clock())  # type: ignore[dict-item]  # a stand-in
     points = board.points(0, image.views(), epoch=1)().points
     levels = Counter(point.quality.partition("/")[0] for point in points)
     counts = board.counts(image.views())

@@ -49,8 +49,7 @@ SETPOINTS = Layout(device="pump-07", scan="slow", points=[point("sp", ValueType.
 
 
 def batch(**columns: object) -> Batch:
-    # columns by name
-    return Batch(**({"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns))  # type: ignore[arg-type]
+    return Batch(**({"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns))  # type: ignore[arg-type]  # columns by name
 
 
 BATCHES = {

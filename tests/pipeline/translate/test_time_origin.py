@@ -24,8 +24,7 @@ EVERYTHING = (*DEFAULT_FIELDS, ("tq", "time_quality"), ("r", "received"))
 def said(topic: str, fields: tuple[tuple[str, str], ...], **more: object) -> list[dict[str, object]]:
     plan = compile_rule(RuleSpec(topic=topic, fields=fields), LAYOUT, gateway="g", site="s")
     assert plan is not None
-    # by name
-    batch = Batch(layout=LAYOUT, values=(1, 2), received_ns=5_000_000, epoch=3, seq=4, **more)  # type: ignore[arg-type]
+    batch = Batch(layout=LAYOUT, values=(1, 2), received_ns=5_000_000, epoch=3, seq=4, **more)  # type: ignore[arg-type]  # by name
     return [msgspec.json.decode(payload) for _, payload in plan.messages(batch)]
 
 

@@ -112,8 +112,7 @@ def test_invalid_query_is_rejected(query: str, said: str) -> None:
 def sample(value: object, quality: int = GOOD) -> Sample:
     return Sample(
         key=(5, 9, 0), point=POINT, time_ns=NOW_NS, is_device_time=True, received_ns=NOW_NS + S,
-        # as drawn
-        monotonic_ns=1, value=value, quality=quality, time_quality=0, missing=3,  # type: ignore[arg-type]
+        monotonic_ns=1, value=value, quality=quality, time_quality=0, missing=3,  # type: ignore[arg-type]  # as drawn
     )  # fmt: skip
 
 

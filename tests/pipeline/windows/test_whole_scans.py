@@ -81,8 +81,7 @@ def test_results_are_the_same_with_and_without_the_scan_buffer(
         site, dice = Site(tmp_path / mode, *tags), random.Random(5)
 
         def seen(buffer: WholeScans, at_ns: int, values: object, mode: str = mode) -> bool:
-            # as given
-            added.append(mode == "together" and add(buffer, at_ns, values))  # type: ignore[arg-type]
+            added.append(mode == "together" and add(buffer, at_ns, values))  # type: ignore[arg-type]  # as given
             return added[-1]
 
         monkeypatch.setattr(WholeScans, "add", seen)

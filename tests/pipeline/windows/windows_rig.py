@@ -30,8 +30,7 @@ ZONED = SITE.replace("{name: gw1}", "{name: gw1, time_zone: Europe/Berlin}").rep
 
 def at(*moment: int, fold: int = 0) -> int:
     """Return a local time in Berlin as nanoseconds since the epoch."""
-    # numbers
-    return int(datetime(*moment, tzinfo=BERLIN, fold=fold).timestamp()) * SECOND  # type: ignore[arg-type]
+    return int(datetime(*moment, tzinfo=BERLIN, fold=fold).timestamp()) * SECOND  # type: ignore[arg-type]  # numbers
 
 
 class Site:

@@ -110,8 +110,7 @@ def uplink_with(outbox: FakeOutbox, *, payload: bytes = b"1", parts: int = 1, qo
         status_topic=b"status",
         status=dict,
     )
-    # a stand-in
-    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]
+    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
     return uplink
 
 

@@ -33,8 +33,7 @@ def test_record_that_cannot_be_encoded_is_skipped_counted_and_logged_once(
         outbox = FakeOutbox(3)
         uplink = uplink_with(outbox)
         route = Route(rule=0, messages=say, qos=1, retain=False, live_first=False)
-        # a stand-in
-        uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]
+        uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
         assert len(identifiers(connect(uplink))) == 2
         assert outbox.acknowledged == [2]
         assert uplink.counters.quarantined == 1

@@ -48,8 +48,7 @@ def uplink_with(
         status_topic=b"status",
         status=dict,
     )
-    # a stand-in
-    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]
+    uplink.connect_outboxes([[outbox]], lambda stream, layout: (route,))  # type: ignore[list-item]  # a stand-in
     return uplink
 
 

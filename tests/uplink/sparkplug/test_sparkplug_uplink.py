@@ -188,8 +188,7 @@ def test_births_are_republished_only_if_the_metrics_change() -> None:
     async def main() -> None:
         stage = Stage()
         stage.connect()
-        # a stand-in
-        stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]
+        stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]  # a stand-in
         assert told(stage.send()) == []
         stage.uplink.connect_outboxes([[stage.outbox]], {PUMP: (0,)})  # type: ignore[list-item]  # a stand-in
         assert told(stage.send()) == ["DDEATH valve", "NBIRTH", "DBIRTH pump"]

@@ -157,8 +157,7 @@ class Stage:
             packet_bytes_max=PACKET_BYTES_MAX,
             pace=pace,
         )
-        # a stand-in
-        self.uplink.connect_outboxes([[self.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]
+        self.uplink.connect_outboxes([[self.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]  # a stand-in
 
     def out(self) -> list[Packet]:
         """Return the packets that the broker receives now."""

@@ -267,8 +267,10 @@ class Notifications(Service[Site]):
         lines = [
             "This is a test.",
             f"You get alarms with priority {config.priority} or higher that match {', '.join(config.match)}.",
-            f"This covers {coverage.accepted[recipient.name]} of the {coverage.configured} tag and "
-            "device alarms.",
+            (
+                f"This covers {coverage.accepted[recipient.name]} of the {coverage.configured} tag and "
+                "device alarms."
+            ),
         ]
         if config.after_ns:
             lines.append(f"An alarm is sent if it stays unacknowledged for {duration_text(config.after_ns)}.")

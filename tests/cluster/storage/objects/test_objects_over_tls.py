@@ -68,8 +68,7 @@ def test_members_replicate_chunks_over_tls(site: dict[int, Storage]) -> None:
                 )
                 stub.Commit(request, metadata=metadata, timeout=patience(10))
             except grpc.RpcError as error:
-                # every call has one
-                if error.code() is not grpc.StatusCode.UNAVAILABLE:  # type: ignore[attr-defined]
+                if error.code() is not grpc.StatusCode.UNAVAILABLE:  # type: ignore[attr-defined]  # every call has one
                     raise
                 return False
             return True

@@ -288,15 +288,19 @@ def test_tag_data_types_come_from_the_data_sheet(tmp_path: Path) -> None:
 
 def test_errors_name_the_file_and_line(tmp_path: Path) -> None:
     assert problems(tmp_path, "a: {at: eds:Statusvord}") == [
-        "a.at: drive.eds: no object named 'Statusvord' | a ParameterName in this file — did you mean "
-        "'Statusword'?"
+        (
+            "a.at: drive.eds: no object named 'Statusvord' | a ParameterName in this file — did you mean "
+            "'Statusword'?"
+        )
     ]
     assert problems(tmp_path, "a: {at: eds:Own type}") == [
         "a.at: drive.eds:73: DataType=0x0040 | a CiA 301 type, or an explicit type such as 0x2001/0:uint16"
     ]
     assert problems(tmp_path, "a: {at: 0x5000/0}") == [
-        "a.at: 0x5000/0, which is not in drive.eds | an object in that file, or an explicit type such as "
-        "0x5000/0:uint16"
+        (
+            "a.at: 0x5000/0, which is not in drive.eds | an object in that file, or an explicit type such as "
+            "0x5000/0:uint16"
+        )
     ]
     assert problems(tmp_path, "a: {at: eds:Statusword, write: {}}") == [
         "a.write: write on eds:Statusword, which is read-only (drive.eds:44) | no write"

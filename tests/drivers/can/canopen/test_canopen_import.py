@@ -49,8 +49,10 @@ def test_skipped_objects_are_reported() -> None:
     ]
     text = SHEET.replace("PDOMapping=1", "PDOMapping=0", 1)  # the temperature
     assert [str(remark) for remark in read_eds(text.encode(), "drive.eds").remarks] == [
-        "drive.eds:1:1: skipped 1 of 8 objects that cannot be mapped to a PDO; use --objects all to "
-        "include them"
+        (
+            "drive.eds:1:1: skipped 1 of 8 objects that cannot be mapped to a PDO; use --objects all to "
+            "include them"
+        )
     ]
     (template,) = read_eds(text.encode(), "drive.eds", objects="all").templates.values()
     assert template.tags["motor_temperature"].keys == {"at": "0x2000/1:float32"}

@@ -1,4 +1,4 @@
-"""One wire and all who talk over it: addresses, turns, broadcasts, noise."""
+"""A channel shared by several stations: addresses, turn-taking, broadcasts and noise."""
 
 from __future__ import annotations
 
@@ -28,96 +28,96 @@ def outstation() -> OutstationSession:
 
 
 def carry(sender: Channel, receiver: Channel, now_ns: int = 0) -> tuple[list[str], list[StationEvent]]:
-    """What goes over the wire, and what it makes the other side say."""
+    """Deliver pending frames; return their descriptions and the receiver's events."""
     octets = b"".join(sender.to_send(now_ns))
     frames: list[Frame] = []
     Deframer().feed(octets, frames)
     return [describe_frame(frame) for frame in frames], receiver.receive(octets, now_ns)
 
 
-def test_on_a_shared_line_each_outstation_is_asked_in_its_turn() -> None:
-    ours, theirs = Channel(ChannelSettings(is_shared=True)), Channel()
+def test_outstations_on_shared_line_are_polled_in_turn() -> None:
+    master_side, outstation_side = Channel(ChannelSettings(is_shared=True)), Channel()
     masters = {address: MasterSession(MasterSettings(response_s=2)) for address in (10, 11, 12)}
     for address, master in masters.items():
-        ours.join(master, local=1, remote=address, now_ns=0)
-        if address != 11:  # this one is dead
-            theirs.join(outstation(), local=address, remote=1, now_ns=0)
-    ours.connected(0)
-    theirs.connected(0)
+        master_side.join(master, local=1, remote=address, now_ns=0)
+        if address != 11:  # this outstation does not respond
+            outstation_side.join(outstation(), local=address, remote=1, now_ns=0)
+    master_side.connected(0)
+    outstation_side.connected(0)
     for master in masters.values():
         for token in range(2):
             master.ask(requests.events(), token=token)
-    asked, now = [], 0
+    polled, now = [], 0
     while any(master.is_busy or master.capacity() < 64 for master in masters.values()):
-        frames, _ = carry(ours, theirs, now)
-        asked += [int(frame.split()[3].rstrip(",")) for frame in frames]
+        frames, _ = carry(master_side, outstation_side, now)
+        polled += [int(frame.split()[3].rstrip(",")) for frame in frames]
         assert len(frames) <= 1
-        _, told = carry(theirs, ours, now)
-        if not told:
-            now = ours.deadline_ns() or now
-            told = ours.on_deadline(now)
-            assert [type(one.event) for one in told] in ([], [Failed])
-    assert asked == [10, 11, 12, 10, 11, 12]
+        _, events = carry(outstation_side, master_side, now)
+        if not events:
+            now = master_side.deadline_ns() or now
+            events = master_side.on_deadline(now)
+            assert [type(item.event) for item in events] in ([], [Failed])
+    assert polled == [10, 11, 12, 10, 11, 12]
     assert now == 4 * S
 
 
-def test_a_station_that_nobody_joined_may_be_taken_in() -> None:
+def test_unknown_station_can_be_accepted_by_callback() -> None:
     strangers: list[tuple[int, int]] = []
 
     def stranger(local: int, remote: int) -> Session | None:
         strangers.append((local, remote))
         return outstation() if remote == 1 else None
 
-    theirs = Channel(stranger=stranger)
-    theirs.connected(0)
+    outstation_side = Channel(stranger=stranger)
+    outstation_side.connected(0)
     for remote in (1, 2):
-        ours, master = Channel(), MasterSession()
-        ours.join(master, local=remote, remote=10, now_ns=0)
-        ours.connected(0)
+        master_side, master = Channel(), MasterSession()
+        master_side.join(master, local=remote, remote=10, now_ns=0)
+        master_side.connected(0)
         master.ask(requests.events(), token="a")
-        carry(ours, theirs)
-        told = [type(one.event) for one in carry(theirs, ours)[1]]
-        assert (Answered in told) == (remote == 1)
+        carry(master_side, outstation_side)
+        events = [type(item.event) for item in carry(outstation_side, master_side)[1]]
+        assert (Answered in events) == (remote == 1)
     assert strangers == [(10, 1), (10, 2)]
-    assert theirs.misdirected == 1
+    assert outstation_side.misdirected == 1
 
 
-def test_frames_for_others_and_from_the_wrong_side_are_ignored() -> None:
-    theirs = Channel()
+def test_frames_with_wrong_address_or_direction_are_ignored() -> None:
+    outstation_side = Channel()
     session = outstation()
-    theirs.join(session, local=10, remote=1, now_ns=0)
-    theirs.connected(0)
+    outstation_side.join(session, local=10, remote=1, now_ns=0)
+    outstation_side.connected(0)
     read = segments(encode(Fragment(Function.READ, 0)), 0)[0]
     for control, destination, source in ((0xC4, 11, 1), (0xC4, 10, 2), (0x44, 10, 1), (0xC4, 0xFFFC, 1)):
-        assert theirs.receive(link.encode(Frame(control, destination, source, read)), 0) == []
-        assert theirs.to_send(0) == []
-    assert theirs.misdirected == 4
+        assert outstation_side.receive(link.encode(Frame(control, destination, source, read)), 0) == []
+        assert outstation_side.to_send(0) == []
+    assert outstation_side.misdirected == 4
 
 
-def test_the_self_address_is_answered_with_the_real_one_where_that_is_wanted() -> None:
-    theirs = Channel(ChannelSettings(answers_self_address=True))
-    theirs.join(outstation(), local=10, remote=1, now_ns=0)
-    theirs.connected(0)
-    theirs.receive(link.encode(Frame(DIR | PRM | 9, 0xFFFC, 1)), 0)
-    (octets,) = theirs.to_send(0)
+def test_self_address_is_answered_with_real_address_when_enabled() -> None:
+    outstation_side = Channel(ChannelSettings(answers_self_address=True))
+    outstation_side.join(outstation(), local=10, remote=1, now_ns=0)
+    outstation_side.connected(0)
+    outstation_side.receive(link.encode(Frame(DIR | PRM | 9, 0xFFFC, 1)), 0)
+    (octets,) = outstation_side.to_send(0)
     assert octets == link.encode(Frame(11, 1, 10))
 
 
-def test_a_broadcast_reaches_every_outstation_and_nobody_answers() -> None:
-    theirs = Channel()
+def test_broadcast_reaches_every_outstation_without_a_response() -> None:
+    outstation_side = Channel()
     sessions = [outstation() for _ in range(3)]
     for address, session in enumerate(sessions, 10):
-        theirs.join(session, local=address, remote=1, now_ns=0)
-    theirs.connected(0)
+        outstation_side.join(session, local=address, remote=1, now_ns=0)
+    outstation_side.connected(0)
     latch = bytes.fromhex("c0 06 0c 01 17 01 03 03 01 64 00 00 00 64 00 00 00 00")
     frame = Frame(DIR | PRM | 4, Broadcast.NO_CONFIRM, 1, segments(latch, 0)[0])
-    told = theirs.receive(link.encode(frame), 0)
-    assert [one.session for one in told] == sessions
-    assert all(isinstance(one.event, Asked) for one in told)
-    assert theirs.to_send(0) == []
+    events = outstation_side.receive(link.encode(frame), 0)
+    assert [item.session for item in events] == sessions
+    assert all(isinstance(item.event, Asked) for item in events)
+    assert outstation_side.to_send(0) == []
 
 
-def test_whoever_speaks_something_else_is_told_from_noise() -> None:
+def test_other_protocol_is_detected_by_noise_limit() -> None:
     channel = Channel(ChannelSettings(noise_max=1000))
     channel.connected(0)
     request = b"GET / HTTP/1.1\r\n"
@@ -130,44 +130,44 @@ def test_whoever_speaks_something_else_is_told_from_noise() -> None:
     assert line.receive(bytes(100_000), 0) == []
 
 
-def test_the_end_of_a_frame_that_never_comes() -> None:
-    theirs = Channel(ChannelSettings(gap_s=1))
-    theirs.join(outstation(), local=10, remote=1, now_ns=0)
-    theirs.connected(0)
+def test_incomplete_frame_times_out() -> None:
+    outstation_side = Channel(ChannelSettings(gap_s=1))
+    outstation_side.join(outstation(), local=10, remote=1, now_ns=0)
+    outstation_side.connected(0)
     long = link.encode(Frame(DIR | PRM | 4, 10, 1, bytes(200)))
-    ask = link.encode(Frame(DIR | PRM | 9, 10, 1))
-    assert theirs.receive(long[:50] + ask, 0) == []
-    assert theirs.to_send(0) == []
-    assert theirs.deadline_ns() == S
-    theirs.on_deadline(S)
-    assert len(theirs.to_send(S)) == 1
+    status_request = link.encode(Frame(DIR | PRM | 9, 10, 1))
+    assert outstation_side.receive(long[:50] + status_request, 0) == []
+    assert outstation_side.to_send(0) == []
+    assert outstation_side.deadline_ns() == S
+    outstation_side.on_deadline(S)
+    assert len(outstation_side.to_send(S)) == 1
 
 
-def test_half_a_frame_ends_with_its_link() -> None:
-    ours, theirs, master = Channel(), Channel(), MasterSession()
-    ours.join(master, local=1, remote=10, now_ns=0)
-    theirs.join(outstation(), local=10, remote=1, now_ns=0)
+def test_partial_frame_is_discarded_on_disconnect() -> None:
+    master_side, outstation_side, master = Channel(), Channel(), MasterSession()
+    master_side.join(master, local=1, remote=10, now_ns=0)
+    outstation_side.join(outstation(), local=10, remote=1, now_ns=0)
     for token in "ab":
-        ours.connected(0)
-        theirs.connected(0)
+        master_side.connected(0)
+        outstation_side.connected(0)
         master.ask(requests.events(), token=token)
-        (frame,) = ours.to_send(0)
-        theirs.receive(frame[:15] if token == "a" else frame, 0)
-        assert len(theirs.to_send(0)) == (token == "b")
-        ours.lost(0)
-        theirs.lost(0)
+        (frame,) = master_side.to_send(0)
+        outstation_side.receive(frame[:15] if token == "a" else frame, 0)
+        assert len(outstation_side.to_send(0)) == (token == "b")
+        master_side.lost(0)
+        outstation_side.lost(0)
 
 
-def test_an_outstation_that_is_gone_is_told_by_its_link_layer() -> None:
-    ours, master = Channel(), MasterSession()
+def test_link_layer_detects_unreachable_outstation() -> None:
+    master_side, master = Channel(), MasterSession()
     link_settings = LinkSettings(keep_alive_s=10, timeout_s=1, retries=1)
-    ours.join(master, local=1, remote=10, now_ns=0, link=link_settings)
-    ours.connected(0)
-    told: list[StationEvent] = []
+    master_side.join(master, local=1, remote=10, now_ns=0, link=link_settings)
+    master_side.connected(0)
+    events: list[StationEvent] = []
     for second in range(15):
-        told += ours.on_deadline(second * S)
-        ours.to_send(second * S)
-    assert told == [StationEvent(master, Unreachable("no answer to request status, sent 2 times"))]
+        events += master_side.on_deadline(second * S)
+        master_side.to_send(second * S)
+    assert events == [StationEvent(master, Unreachable("no response to request status, sent 2 times"))]
 
 
 def test_joining_and_leaving() -> None:
@@ -176,13 +176,13 @@ def test_joining_and_leaving() -> None:
         with pytest.raises(LocalProtocolError, match="expected 0 to 65519"):
             channel.join(master, local=local, remote=remote, now_ns=0)
     channel.join(master, local=1, remote=10, now_ns=0)
-    with pytest.raises(LocalProtocolError, match="found them taken"):
+    with pytest.raises(LocalProtocolError, match="already in use"):
         channel.join(MasterSession(), local=1, remote=10, now_ns=0)
     channel.connected(0)
     late = MasterSession()
     channel.join(late, local=1, remote=11, now_ns=0)
     late.ask(requests.events(), token="a")
-    assert channel.leave(late, 0) == [StationEvent(late, Failed("a", sent=False, reason="the link was lost"))]
+    assert channel.leave(late, 0) == [StationEvent(late, Failed("a", sent=False, reason="connection lost"))]
     assert channel.leave(late, 0) == []
     master.ask(requests.events(), token="b")
     assert len(channel.lost(0)) == 1
@@ -194,18 +194,18 @@ def test_joining_and_leaving() -> None:
         ChannelSettings(gap_s=0)
 
 
-def test_frames_in_words_while_somebody_looks() -> None:
-    ours, theirs, master = Channel(), Channel(), MasterSession()
-    ours.join(master, local=1, remote=10, now_ns=0)
-    theirs.join(outstation(), local=10, remote=1, now_ns=0)
-    ours.connected(0)
-    theirs.connected(0)
-    ours.frames.watch(0, S)
+def test_frames_are_decoded_while_watched() -> None:
+    master_side, outstation_side, master = Channel(), Channel(), MasterSession()
+    master_side.join(master, local=1, remote=10, now_ns=0)
+    outstation_side.join(outstation(), local=10, remote=1, now_ns=0)
+    master_side.connected(0)
+    outstation_side.connected(0)
+    master_side.frames.watch(0, S)
     master.ask(requests.events(1), token="a")
-    carry(ours, theirs)
-    carry(theirs, ours)
-    said = [f"{frame.way} {frame.text}" for frame in ours.frames.read(0)[0]]
-    assert said == [
+    carry(master_side, outstation_side)
+    carry(outstation_side, master_side)
+    texts = [f"{frame.way} {frame.text}" for frame in master_side.frames.read(0)[0]]
+    assert texts == [
         "sent READ 0: class 1",
         "sent link: master 1 to 10, unconfirmed data; segment 0 FIR FIN of 5 octets",
         "received link: outstation 10 to 1, unconfirmed data; segment 0 FIR FIN of 4 octets",

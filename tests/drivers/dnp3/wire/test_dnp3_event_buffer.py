@@ -1,4 +1,4 @@
-"""Events that are kept together are told, confirmed and lost as if each were by itself."""
+"""Events stored in blocks are reported, confirmed and lost exactly like single events."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from drivers.dnp3.wire.terms import Function
 from tests.drivers.dnp3.plant import point_event
 
 KINDS = ((2, 2), (2, 3), (4, 3), (32, 7), (43, 2))
-ONE = 100_000  # ms; together they are further apart than one common time reaches
+ONE = 100_000  # ms; the events span more than one common time of occurrence can cover
 
 runs = st.lists(
     st.tuples(
@@ -40,14 +40,14 @@ choices = st.lists(
     st.integers(3, 30),
     st.booleans(),
 )
-def test_blocks_of_events_are_told_as_single_ones(
+def test_blocks_of_events_are_reported_like_single_events(
     kept: list[tuple[tuple[int, int], int, list[tuple[int, int]], bool]],
     asked: list[tuple[list[tuple[set[int], int, int | None]], int, bool]],
     limit: int,
     are_of_one_class: bool,
 ) -> None:
-    """Classes take turns by when their events happened, for which those of a block have one time."""
-    together, apart = EventBuffer((limit,) * 3), EventBuffer((limit,) * 3)
+    """Classes are interleaved by event time, so the events of a block share one time."""
+    together, separate = EventBuffer((limit,) * 3), EventBuffer((limit,) * 3)
     for (group, variation), event_class, points, is_synchronized in kept:
         if are_of_one_class:
             event_class = 1
@@ -60,32 +60,33 @@ def test_blocks_of_events_are_told_as_single_ones(
             for point, time in points
         ]
         indexes, flags, values, times = (
-            tuple(chain.from_iterable(column)) for column in zip(*[one[2:6] for one in single], strict=True)
+            tuple(chain.from_iterable(column))
+            for column in zip(*[event[2:6] for event in single], strict=True)
         )
         events = Events(group, variation, indexes, flags, values, times, None, is_synchronized)
         together.add(event_class, [events], 0)
-        apart.add(event_class, single, 0)
-    for wanted, room, is_confirmed in asked:
-        found = []
-        for buffer in (together, apart):
-            said, has_room = buffer.report(
-                [Choice(frozenset(one), *more[:1], 0, more[1]) for one, *more in wanted], room
+        separate.add(event_class, single, 0)
+    for selection, space, is_confirmed in asked:
+        results = []
+        for buffer in (together, separate):
+            reported, has_room = buffer.report(
+                [Choice(frozenset(classes), *more[:1], 0, more[1]) for classes, *more in selection], space
             )
-            assert sum(map(len, said)) <= room
-            found.append(
-                (b"".join(said), has_room, buffer.indications(), buffer.waiting((1, 2, 3)), buffer.lost)
+            assert sum(map(len, reported)) <= space
+            results.append(
+                (b"".join(reported), has_room, buffer.indications(), buffer.waiting((1, 2, 3)), buffer.lost)
             )
             (buffer.confirm if is_confirmed else buffer.forget)()
-            found[-1] += (buffer.capacity(1), buffer.capacity(2), buffer.capacity(3), buffer.indications())
-        assert found[0] == found[1]
+            results[-1] += (buffer.capacity(1), buffer.capacity(2), buffer.capacity(3), buffer.indications())
+        assert results[0] == results[1]
 
 
-def told(buffer: EventBuffer, room: int) -> list[Objects]:
-    octets, _ = buffer.report([Choice(frozenset({1}))], room)
+def told(buffer: EventBuffer, space: int) -> list[Objects]:
+    octets, _ = buffer.report([Choice(frozenset({1}))], space)
     return codec.decode(b"".join(octets), Function.RESPONSE)
 
 
-def test_a_token_comes_back_once_all_of_its_events_are_confirmed() -> None:
+def test_token_is_returned_once_all_its_events_are_confirmed() -> None:
     buffer = EventBuffer()
     many = Events(32, 5, range(10), (1,) * 10, range(10), (0,) * 10, "many")
     buffer.add(1, [many, point_event(32, 5, 77, 1, token="one")], 0)
@@ -95,13 +96,13 @@ def test_a_token_comes_back_once_all_of_its_events_are_confirmed() -> None:
     (second,) = told(buffer, 2000)
     assert second.indexes == (5, 6, 7, 8, 9, 77)
     assert buffer.forget() == ["many", "one"]
-    (again,) = told(buffer, 2000)
-    assert again == second
+    (resent,) = told(buffer, 2000)
+    assert resent == second
     assert buffer.confirm() == ["many", "one"]
     assert not buffer.waiting((1,))
 
 
-def test_what_falls_out_of_a_response_is_not_taken_out_twice() -> None:
+def test_events_evicted_while_unconfirmed_are_not_removed_twice() -> None:
     buffer = EventBuffer((4, 4, 4))
     buffer.add(1, [Events(2, 1, range(4), (1,) * 4, (0,) * 4, (0,) * 4, "old")], 0)
     told(buffer, 2000)
@@ -109,16 +110,16 @@ def test_what_falls_out_of_a_response_is_not_taken_out_twice() -> None:
     assert buffer.lost == 3
     assert buffer.confirm() == ["old"]
     assert buffer.capacity(1) == 1
-    assert [one.indexes for one in told(buffer, 2000)] == [(0, 1, 2)]
+    assert [header.indexes for header in told(buffer, 2000)] == [(0, 1, 2)]
 
 
-def test_classes_take_turns_by_when_their_events_happened() -> None:
+def test_classes_are_interleaved_by_event_time() -> None:
     buffer = EventBuffer()
     for event_class in (1, 2):  # one after the other, as after an outage
         for hour in (1, 2, 3):
             buffer.add(event_class, [point_event(32, 7, event_class, 1, hour, hour * 3_600_000)], 0)
     octets, _ = buffer.report([Choice(frozenset({1, 2}))], 2000)
-    (found,) = codec.decode(b"".join(octets), Function.RESPONSE)
-    assert list(zip(found.column("value"), found.indexes, strict=True)) == [
+    (reported,) = codec.decode(b"".join(octets), Function.RESPONSE)
+    assert list(zip(reported.column("value"), reported.indexes, strict=True)) == [
         (1, 1), (1, 2), (2, 1), (2, 2), (3, 1), (3, 2)
     ]  # fmt: skip

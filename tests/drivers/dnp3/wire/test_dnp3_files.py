@@ -1,4 +1,4 @@
-"""Files: objects of captures there and back, and transfers that go wrong."""
+"""File transfer: round trips of captured objects, and failing transfers."""
 
 from __future__ import annotations
 
@@ -39,48 +39,48 @@ OBJECTS = st.one_of(
 )
 
 
-def test_captured_objects_are_written_again_octet_for_octet() -> None:
+def test_captured_objects_round_trip() -> None:
     seen = set()
-    for where, octets in captured_fragments():
+    for origin, octets in captured_fragments():
         fragment = fragments.decode(octets)
-        if where.startswith("file"):
-            for one in codec.decode(fragment.objects, fragment.function):
-                if one.group == 70:
-                    (data,) = one.column("octets")
-                    assert files.encode(files.decode(one.variation, data)) == data, where
-                    seen.add(one.variation)
+        if origin.startswith("file"):
+            for header in codec.decode(fragment.objects, fragment.function):
+                if header.group == 70:
+                    (data,) = header.column("octets")
+                    assert files.encode(files.decode(header.variation, data)) == data, origin
+                    seen.add(header.variation)
     assert seen == {3, 4, 5, 6}
 
 
 @given(OBJECTS)
-def test_any_object_there_and_back(found: files.Object) -> None:
+def test_any_object_round_trips(found: files.Object) -> None:
     assert files.decode(files.VARIATIONS[type(found)], files.encode(found)) == found
 
 
 @given(st.integers(0, 9), st.binary(max_size=80))
-def test_any_octets_are_an_object_or_an_error(variation: int, octets: bytes) -> None:
+def test_any_octets_decode_or_raise_protocol_error(variation: int, octets: bytes) -> None:
     for read in (lambda: files.decode(variation, octets), lambda: files.entries(octets)):
         try:
-            found = read()
+            decoded = read()
         except RemoteProtocolError:
             continue
-        assert isinstance(found, list) or type(found) in get_args(files.Object)
+        assert isinstance(decoded, list) or type(decoded) in get_args(files.Object)
 
 
 @given(st.lists(st.builds(Entry, NAMES, st.booleans(), U32, U48, U16, U16), max_size=5))
-def test_a_directory(found: list[Entry]) -> None:
+def test_directory_round_trips(found: list[Entry]) -> None:
     assert files.entries(b"".join(map(files.encode, found))) == found
 
 
-def test_names_and_numbers_that_do_not_fit() -> None:
+def test_oversized_names_and_numbers_are_rejected() -> None:
     with pytest.raises(LocalProtocolError, match="expected 1024 at most"):
         files.encode(Entry("a" * 1025))
     with pytest.raises(LocalProtocolError, match="file object"):
         files.encode(Entry("a", size=1 << 32))
 
 
-def say(*found: files.Object) -> Answered:
-    objects = [codec.sized(70, files.VARIATIONS[type(one)], files.encode(one)) for one in found]
+def say(*file_objects: files.Object) -> Answered:
+    objects = [codec.sized(70, files.VARIATIONS[type(item)], files.encode(item)) for item in file_objects]
     return Answered("token", Indications(0), objects, 0, 0)
 
 
@@ -92,7 +92,7 @@ def words(request: Request | None) -> str:
 OPEN = State(7, 5, 1024, 0, FileStatus.SUCCESS)
 
 
-def test_a_file_in_blocks() -> None:
+def test_download_in_blocks() -> None:
     download = Download("a.txt")
     assert words(download.begin()) == "OPEN_FILE 0: g70v3 file: name a.txt, read, block size 1024"
     assert words(download.take(say(OPEN))) == "READ 0: g70v5 file: handle 7"
@@ -112,7 +112,7 @@ def test_a_file_in_blocks() -> None:
         (Block(7, 0, data=bytes(11)), FileStatus.BUFFER_OVERRUN),
     ],
 )
-def test_a_download_that_goes_wrong_closes_its_file(found: files.Object, status: FileStatus) -> None:
+def test_failed_download_closes_its_file(found: files.Object, status: FileStatus) -> None:
     download = Download("a.txt", size_max=10)
     download.begin()
     download.take(say(OPEN))
@@ -123,7 +123,7 @@ def test_a_download_that_goes_wrong_closes_its_file(found: files.Object, status:
     assert download.status is status
 
 
-def test_what_cannot_be_opened_is_not_closed() -> None:
+def test_file_that_fails_to_open_is_not_closed() -> None:
     for transfer in (Download("a"), Upload("a", b"b")):
         transfer.begin()
         assert transfer.take(say(OPEN._replace(status=FileStatus.FILE_NOT_FOUND))) is None
@@ -132,30 +132,30 @@ def test_what_cannot_be_opened_is_not_closed() -> None:
     assert file_transfer.status_of(file_transfer.answer(unreadable)) is FileStatus.UNDEFINED
 
 
-def test_a_file_is_written_in_blocks_of_the_size_the_outstation_takes() -> None:
+def test_upload_uses_the_block_size_of_the_outstation() -> None:
     upload = Upload("a.txt", bytes(25))
     assert words(upload.begin()).startswith(
         "OPEN_FILE 0: g70v3 file: name a.txt, write, size 25, block size 1024"
     )
-    wanted = ("handle 7, 10 octets", "handle 7, number 1, 10 octets", "handle 7, number 2, last, 5 octets")
-    found: files.Object = OPEN._replace(block_size=10)
-    for number, part in enumerate(wanted):
-        assert words(upload.take(say(found))) == f"WRITE 0: g70v5 file: {part}"
-        found = BlockState(7, number, number == 2, FileStatus.SUCCESS)
-    assert words(upload.take(say(found))).startswith("CLOSE_FILE")
+    expected = ("handle 7, 10 octets", "handle 7, number 1, 10 octets", "handle 7, number 2, last, 5 octets")
+    response: files.Object = OPEN._replace(block_size=10)
+    for number, part in enumerate(expected):
+        assert words(upload.take(say(response))) == f"WRITE 0: g70v5 file: {part}"
+        response = BlockState(7, number, number == 2, FileStatus.SUCCESS)
+    assert words(upload.take(say(response))).startswith("CLOSE_FILE")
     assert upload.take(say(OPEN)) is None
     assert upload.status is FileStatus.SUCCESS
 
 
-def test_an_upload_that_goes_wrong() -> None:
-    for found, status in (
+def test_failed_upload_closes_its_file() -> None:
+    for response, status in (
         (BlockState(7, 0, False, FileStatus.WRITE_BLOCK_SIZE), FileStatus.WRITE_BLOCK_SIZE),
         (BlockState(7, 3, False, FileStatus.SUCCESS), FileStatus.BLOCK_SEQUENCE),
     ):
         upload = Upload("a.txt", b"abc")
         upload.begin()
         upload.take(say(OPEN))
-        assert words(upload.take(say(found))).startswith("CLOSE_FILE")
+        assert words(upload.take(say(response))).startswith("CLOSE_FILE")
         assert upload.take(say(OPEN)) is None
         assert upload.status is status
 

@@ -1,4 +1,4 @@
-"""Many spoiled fragments: no other error than the peer's, and work that grows with the octets only."""
+"""Corrupted fragments raise only protocol errors, and the work is linear in their size."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ SPOILED = 50_000
 CALLS_FOR_AN_OCTET_MAX = 4  # Python and C calls; measured: 0.2 to 2.6
 
 
-def test_fifty_thousand_spoiled_fragments() -> None:
+def test_fifty_thousand_corrupted_fragments() -> None:
     dice = random.Random(1815)
-    kept = [octets for _, octets in captured_fragments() if len(octets) < 500]
-    refused = taken = 0
+    samples = [octets for _, octets in captured_fragments() if len(octets) < 500]
+    rejected = accepted = 0
     for number in range(SPOILED):
-        octets = bytearray(dice.choice(kept))
+        octets = bytearray(dice.choice(samples))
         for _ in range(dice.randint(0, 4)):
             octets[dice.randrange(len(octets))] = dice.randrange(256)
         if dice.random() < 0.2:
@@ -44,17 +44,17 @@ def test_fifty_thousand_spoiled_fragments() -> None:
             fragment = fragments.decode(bytes(octets))
             codec.decode(fragment.objects, fragment.function)
         except RemoteProtocolError:
-            refused += 1
+            rejected += 1
         else:
-            taken += 1
+            accepted += 1
         if number % 10 == 0:
             assert describe_fragment(bytes(octets))
-    assert refused > SPOILED // 5
-    assert taken > SPOILED // 5
+    assert rejected > SPOILED // 5
+    assert accepted > SPOILED // 5
 
 
 def calls_of(data: bytes) -> int:
-    """Python and C calls while the link layer takes this apart."""
+    """Count the Python and C calls that the link layer makes to parse `data`."""
     count = 0
 
     def profile(_frame: FrameType, event: str, _argument: object) -> None:
@@ -74,22 +74,22 @@ def calls_of(data: bytes) -> int:
 @pytest.mark.parametrize(
     "kind", ["headers alone", "small frames", "full frames", "headers without their data", "starts"]
 )
-def test_work_grows_with_the_octets_only(kind: str, size: int) -> None:
-    one = {
+def test_work_is_linear_in_input_size(kind: str, size: int) -> None:
+    unit = {
         "headers alone": link.encode(Frame(PRM | 9, 1, 10)),
         "small frames": link.encode(Frame(PRM | 4, 1, 10, b"\xc0\xc0\x01")),
         "full frames": link.encode(Frame(PRM | 4, 1, 10, bytes(250))),
         "headers without their data": link.encode(Frame(PRM | 4, 1, 10, bytes(250)))[:10],
         "starts": link.START,
     }[kind]
-    calls_of(one)  # makes its tables
-    assert calls_of(one * (size // len(one))) < CALLS_FOR_AN_OCTET_MAX * size
+    calls_of(unit)  # builds the lookup tables
+    assert calls_of(unit * (size // len(unit))) < CALLS_FOR_AN_OCTET_MAX * size
 
 
 # --- sessions ----------------------------------------------------------------------------------------------
 
 REQUESTS = [octets for _, octets in captured_fragments() if octets[1] < 0x80]
-HELD_MAX = 5000  # objects; with one more for each fragment there would be 20,000
+HELD_MAX = 5000  # objects; leaking one per fragment would give 20,000
 RESPONSES = [octets for _, octets in captured_fragments() if octets[1] >= 0x80 and len(octets) < 500]
 
 
@@ -101,45 +101,45 @@ def spoil(dice: random.Random, octets: bytes) -> bytes:
 
 
 def held(session: object) -> int:
-    """Objects that a session holds, however deep: what could grow."""
+    """Count the objects reachable from `session`, to detect leaks."""
     seen: set[int] = set()
     todo = [session]
     while todo:
-        one = todo.pop()
-        if id(one) not in seen and not isinstance(one, type | FunctionType | ModuleType | FrameLog):
-            seen.add(id(one))
-            todo += get_referents(one)
+        item = todo.pop()
+        if id(item) not in seen and not isinstance(item, type | FunctionType | ModuleType | FrameLog):
+            seen.add(id(item))
+            todo += get_referents(item)
     return len(seen)
 
 
 @pytest.mark.long
-def test_an_outstation_takes_twenty_thousand_spoiled_requests_and_does_not_grow() -> None:
+def test_outstation_does_not_leak_on_corrupted_requests() -> None:
     dice = random.Random(1)
     settings = OutstationSettings(functions=frozenset(Function), confirm_s=1)
     session = OutstationSession(Plant(g1=20, g30=300, g20=5, g40=3), settings, EventBuffer((50, 50, 50)))
     session.connected(0)
-    sizes, asked = [], 0
+    sizes, handled = [], 0
     for number in range(20_000):
         now_ns = number * 100_000_000
         events = session.receive(spoil(dice, dice.choice(REQUESTS)), now_ns)
         events += session.on_deadline(now_ns)
         for event in events:
             if isinstance(event, Asked) and dice.random() < 0.9:
-                asked += 1
+                handled += 1
                 session.answer(event.number, now_ns, event.objects if event.function in (3, 4, 5) else ())
         for octets in session.to_send(now_ns):
             assert len(octets) <= settings.fragment_size
-            found = fragments.decode(octets)
-            codec.decode(found.objects, found.function)  # what it says can be read
+            response = fragments.decode(octets)
+            codec.decode(response.objects, response.function)  # every response must be decodable
         if number % 10 == 0:
             session.buffer.add(1 + number % 3, [point_event(2, 2, 1, 0x81, 0, number, number)], now_ns)
         if number % 5000 == 4999:
             sizes.append(held(session))
-    assert asked > 1000
+    assert handled > 1000
     assert max(sizes) < HELD_MAX
 
 
-def test_a_master_takes_twenty_thousand_spoiled_responses_and_does_not_grow() -> None:
+def test_master_does_not_leak_on_corrupted_responses() -> None:
     dice = random.Random(2)
     session = MasterSession(
         MasterSettings(response_s=1, acknowledgement=Acknowledgement.BY_OWNER, acknowledge_s=1)

@@ -1,4 +1,4 @@
-"""Link frames: captures there and back, noise, and the exchanges of two link layers."""
+"""Link frames: round trips of captures, noise, and exchanges between two link layers."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ FRAMES = st.builds(
 
 
 def frames_of(data: bytes) -> list[Frame]:
-    found: list[Frame] = []
-    Deframer().feed(data, found)
-    return found
+    parsed: list[Frame] = []
+    Deframer().feed(data, parsed)
+    return parsed
 
 
-def test_every_captured_frame_is_written_again_octet_for_octet() -> None:
+def test_every_captured_frame_round_trips() -> None:
     spoiled = 0
     for segment in segments():
         frames = frames_of(segment.payload)
@@ -41,59 +41,59 @@ def test_every_captured_frame_is_written_again_octet_for_octet() -> None:
         spoiled += not frames
     assert (
         spoiled == 2
-    )  # packets 19 and 21 of the capture `main` have a wrong checksum; Wireshark says so, too
+    )  # packets 19 and 21 of the capture `main` have a wrong checksum, as Wireshark confirms
     assert len(captured_frames()) > 150
 
 
 @given(st.lists(st.binary(max_size=DATA_SIZE_MAX), min_size=1, max_size=9))
-def test_frames_written_together_are_those_written_alone(segments: list[bytes]) -> None:
-    alone = [link.encode(Frame(PRM | 4, 1, 10, one)) for one in segments]
+def test_encode_all_matches_encoding_each_frame(segments: list[bytes]) -> None:
+    alone = [link.encode(Frame(PRM | 4, 1, 10, segment)) for segment in segments]
     assert link.encode_all(PRM | 4, 1, 10, segments) == alone
 
 
 @given(st.lists(FRAMES, max_size=4), st.integers(1, 400))
-def test_frames_in_pieces_of_any_size(frames: list[Frame], size: int) -> None:
+def test_frames_in_chunks_of_any_size(frames: list[Frame], size: int) -> None:
     stream = b"".join(map(link.encode, frames))
-    deframer, found = Deframer(), list[Frame]()
+    deframer, parsed = Deframer(), list[Frame]()
     for at in range(0, len(stream), size):
-        deframer.feed(stream[at : at + size], found)
-    assert found == frames
+        deframer.feed(stream[at : at + size], parsed)
+    assert parsed == frames
     assert not deframer.noise
     assert not deframer.is_inside
 
 
 @given(st.binary(max_size=400), FRAMES)
-def test_a_frame_behind_noise_is_found_once_the_line_is_silent(noise: bytes, frame: Frame) -> None:
-    deframer, found = Deframer(), list[Frame]()
-    deframer.feed(noise + link.encode(frame), found)
-    deframer.give_up(found)
-    assert found[-1] == frame
+def test_frame_after_noise_is_found_once_the_line_is_idle(noise: bytes, frame: Frame) -> None:
+    deframer, parsed = Deframer(), list[Frame]()
+    deframer.feed(noise + link.encode(frame), parsed)
+    deframer.give_up(parsed)
+    assert parsed[-1] == frame
     assert not deframer.is_inside
 
 
-def test_one_wrong_bit_anywhere_spoils_a_frame() -> None:
+def test_any_single_bit_error_invalidates_a_frame() -> None:
     octets = link.encode(Frame(DIR | PRM | 4, 10, 1, bytes(range(40))))
     for bit in range(8 * len(octets)):
         spoiled = bytearray(octets)
         spoiled[bit // 8] ^= 1 << bit % 8
-        deframer, found = Deframer(), list[Frame]()
-        deframer.feed(bytes(spoiled), found)
-        deframer.give_up(found)
-        assert not found
+        deframer, parsed = Deframer(), list[Frame]()
+        deframer.feed(bytes(spoiled), parsed)
+        deframer.give_up(parsed)
+        assert not parsed
         assert deframer.noise == len(octets)
 
 
-def test_octets_that_are_missing_cost_one_frame_only() -> None:
+def test_missing_octets_cost_only_one_frame() -> None:
     long, short = (link.encode(Frame(PRM | 4, 1, 10, bytes([size]) * size)) for size in (200, 40))
-    deframer, found = Deframer(), list[Frame]()
-    deframer.feed(long[:150] + short, found)
-    assert not found  # the first may still go on
-    deframer.feed(short, found)
-    assert [frame.data[0] for frame in found] == [40, 40]
+    deframer, parsed = Deframer(), list[Frame]()
+    deframer.feed(long[:150] + short, parsed)
+    assert not parsed  # the first frame may still be incomplete
+    deframer.feed(short, parsed)
+    assert [frame.data[0] for frame in parsed] == [40, 40]
     assert deframer.spoiled == 1
 
 
-def test_a_length_that_lies_and_more_than_fits() -> None:
+def test_oversized_data_and_address_are_rejected() -> None:
     with pytest.raises(LocalProtocolError, match="251 octets"):
         link.encode(Frame(PRM | 4, 1, 10, bytes(251)))
     with pytest.raises(LocalProtocolError, match="link frame"):
@@ -101,13 +101,13 @@ def test_a_length_that_lies_and_more_than_fits() -> None:
     assert len(link.encode(Frame(PRM | 4, 1, 10, bytes(250)))) == FRAME_SIZE_MAX
 
 
-def test_noise_is_looked_at_in_bounded_work_and_memory() -> None:
+def test_noise_takes_bounded_work_and_memory() -> None:
     dice = random.Random(1815)
     header = link.encode(Frame(PRM | 4, 1, 10, bytes(250)))[:10]
     for noise in (header * 2000, b"\x05\x64" * 10_000, b"\x05" * 20_000, dice.randbytes(20_000)):
-        deframer, found = Deframer(), list[Frame]()
-        deframer.feed(noise, found)
-        assert not found
+        deframer, parsed = Deframer(), list[Frame]()
+        deframer.feed(noise, parsed)
+        assert not parsed
         assert deframer.noise > len(noise) - FRAME_SIZE_MAX
 
 
@@ -115,7 +115,8 @@ def test_noise_is_looked_at_in_bounded_work_and_memory() -> None:
 
 
 def pair(**values: object) -> tuple[LinkLayer, LinkLayer]:
-    options = LinkSettings(**{"keep_alive_s": 0, **values})  # type: ignore[arg-type]  # each test names its own
+    # each test names its own
+    options = LinkSettings(**{"keep_alive_s": 0, **values})  # type: ignore[arg-type]
     master = LinkLayer(options, from_master=True, local=1, remote=10)
     outstation = LinkLayer(options, from_master=False, local=10, remote=1)
     master.connected(0)
@@ -124,8 +125,8 @@ def pair(**values: object) -> tuple[LinkLayer, LinkLayer]:
 
 
 def carry(sender: LinkLayer, receiver: LinkLayer, now_ns: int = 0) -> tuple[list[str], list[bytes]]:
-    """What goes over the wire, by names, and the segments that come out of it."""
-    names, taken = [], []
+    """Deliver pending frames; return their function names and the segments received."""
+    names, received = [], []
     for octets in sender.to_send(now_ns):
         (frame,) = frames_of(octets)
         kind = Primary if frame.control & PRM else Secondary
@@ -133,8 +134,8 @@ def carry(sender: LinkLayer, receiver: LinkLayer, now_ns: int = 0) -> tuple[list
         names.append(kind(frame.function).name + count)
         segment = receiver.receive(frame, now_ns)
         if segment is not None:
-            taken.append(segment)
-    return names, taken
+            received.append(segment)
+    return names, received
 
 
 def test_confirmed_data_resets_the_link_first_and_counts_frames() -> None:
@@ -142,17 +143,17 @@ def test_confirmed_data_resets_the_link_first_and_counts_frames() -> None:
     master.send(bytes(300))
     assert carry(master, outstation) == (["RESET_LINK"], [])
     assert carry(outstation, master) == (["ACK"], [])
-    names, taken = carry(master, outstation)
-    assert (names, [len(one) for one in taken]) == (["CONFIRMED_DATA 1"], [250])
+    names, received = carry(master, outstation)
+    assert (names, [len(segment) for segment in received]) == (["CONFIRMED_DATA 1"], [250])
     assert carry(master, outstation) == ([], [])  # one at a time
     carry(outstation, master)
-    names, taken = carry(master, outstation)
-    assert (names, [len(one) for one in taken]) == (["CONFIRMED_DATA 0"], [52])
+    names, received = carry(master, outstation)
+    assert (names, [len(segment) for segment in received]) == (["CONFIRMED_DATA 0"], [52])
     carry(outstation, master)
     assert master.deadline_ns() is None
 
 
-def test_a_lost_ack_brings_the_frame_again_but_not_its_data() -> None:
+def test_lost_ack_repeats_the_frame_but_delivers_data_once() -> None:
     master, outstation = pair(confirmed=True, timeout_s=1, retries=2)
     master.send(b"ab")
     carry(master, outstation)
@@ -167,26 +168,26 @@ def test_a_lost_ack_brings_the_frame_again_but_not_its_data() -> None:
     assert master.deadline_ns() is None
 
 
-def test_refusals_count_for_one_frame_only() -> None:
+def test_nacks_are_counted_per_frame() -> None:
     master, _ = pair(confirmed=True, retries=1)
     ack, nack = Frame(Secondary.ACK, 1, 10), Frame(Secondary.NACK, 1, 10)
-    for answers in ([ack, nack, ack, ack], [nack, ack, ack], [nack, ack, ack]):
+    for responses in ([ack, nack, ack, ack], [nack, ack, ack], [nack, ack, ack]):
         master.send(b"ab")
-        for answer in answers:
+        for response in responses:
             assert master.to_send(0)
-            master.receive(answer, 0)
+            master.receive(response, 0)
     assert not master.failure
     assert master.deadline_ns() is None
 
 
-def test_segments_are_counted_over_fragments() -> None:
+def test_segment_numbers_continue_across_fragments() -> None:
     master, outstation = pair()
     for fragment in (bytes(300), b"ab", b"cd"):
         master.send(fragment)
-    assert [one[0] & SEQUENCE_MASK for one in carry(master, outstation)[1]] == [0, 1, 2, 3]
+    assert [segment[0] & SEQUENCE_MASK for segment in carry(master, outstation)[1]] == [0, 1, 2, 3]
 
 
-def test_nobody_answers() -> None:
+def test_link_fails_after_retries_without_response() -> None:
     master, _ = pair(confirmed=True, timeout_s=1, retries=2)
     master.send(bytes(500))
     sent = []
@@ -194,12 +195,12 @@ def test_nobody_answers() -> None:
         master.on_deadline(second * S)
         sent += master.to_send(second * S)
     assert len(sent) == 3
-    assert master.failure == "no answer to reset link, sent 3 times"
+    assert master.failure == "no response to reset link, sent 3 times"
     assert master.dropped == 3
     assert master.deadline_ns() is None
 
 
-def test_an_outstation_that_restarted_is_reset_again_and_one_that_always_refuses_is_given_up() -> None:
+def test_nack_resets_the_link_and_repeated_nacks_fail_it() -> None:
     master, outstation = pair(confirmed=True, retries=1)
     master.send(b"ab")
     carry(master, outstation)
@@ -211,7 +212,7 @@ def test_an_outstation_that_restarted_is_reset_again_and_one_that_always_refuses
     carry(outstation, master)
     assert carry(master, outstation)[0] == ["CONFIRMED_DATA 1"]
     master.receive(nack, 0)
-    assert master.failure == "data refused 2 times"
+    assert master.failure == "data rejected 2 times"
 
 
 def test_keep_alive_after_silence() -> None:
@@ -226,13 +227,14 @@ def test_keep_alive_after_silence() -> None:
     master.on_deadline(20 * S)
     assert master.to_send(20 * S)
     master.on_deadline(21 * S)
-    assert master.failure == "no answer to request status, sent 1 times"
+    assert master.failure == "no response to request status, sent 1 times"
     assert master.deadline_ns() == 31 * S
 
 
-def test_what_fits_no_exchange_is_counted_and_answered_where_it_can_be() -> None:
+def test_unexpected_frames_are_counted_and_answered_if_possible() -> None:
     master, outstation = pair()
-    assert outstation.receive(Frame(DIR | PRM | FCV | 3, 10, 1, b"ab"), 0) is None  # never reset: no answer
+    # link not reset: no response
+    assert outstation.receive(Frame(DIR | PRM | FCV | 3, 10, 1, b"ab"), 0) is None
     assert outstation.receive(Frame(DIR | PRM | 1, 10, 1), 0) is None  # reset of the user process: obsolete
     assert carry(outstation, master)[0] == ["NOT_SUPPORTED"]
     assert (outstation.unexpected, master.unexpected) == (2, 1)
@@ -241,7 +243,7 @@ def test_what_fits_no_exchange_is_counted_and_answered_where_it_can_be() -> None
     assert carry(outstation, master)[0] == ["ACK", "ACK"]
 
 
-def test_what_waits_for_the_link_is_bounded() -> None:
+def test_send_queue_is_bounded() -> None:
     master, _ = pair(confirmed=True)
     for _ in range(SEGMENTS_MAX + 5):
         master.send(b"ab")
@@ -252,13 +254,11 @@ def test_what_waits_for_the_link_is_bounded() -> None:
 
 @settings(max_examples=50)
 @given(st.integers(0, 10_000), st.booleans())
-def test_confirmed_data_over_a_line_that_loses_frames_arrives_once_and_in_order(
-    seed: int, both: bool
-) -> None:
-    """`both`: the outstation sends, too."""
+def test_confirmed_data_arrives_once_and_in_order_despite_loss(seed: int, both: bool) -> None:
+    """With `both`, the outstation also sends data."""
     dice = random.Random(seed)
     master, outstation = pair(confirmed=True, timeout_s=1, retries=100)
-    taken: dict[int, list[bytes]] = {1: [], 10: []}
+    received: dict[int, list[bytes]] = {1: [], 10: []}
     for number in range(10):
         master.send(bytes([number]))
         if both:
@@ -270,7 +270,7 @@ def test_confirmed_data_over_a_line_that_loses_frames_arrives_once_and_in_order(
                 if dice.random() > 0.3:
                     segment = receiver.receive(frames_of(octets)[0], second * S)
                     if segment is not None:
-                        taken[receiver.local].append(segment[1:])
+                        received[receiver.local].append(segment[1:])
     sent = [bytes([number]) for number in range(10)]
-    assert taken[10] == sent
-    assert taken[1] == (sent if both else [])
+    assert received[10] == sent
+    assert received[1] == (sent if both else [])

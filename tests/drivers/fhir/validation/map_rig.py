@@ -28,28 +28,33 @@ def translator(name: str, **systems: str) -> DocumentTranslator:
 
 
 def bundle(name: str, *lines: str, **systems: str) -> Any:
-    """What the map makes of a message."""
+    """Translate a message with the named map and return the bundle."""
     data = "".join(f"{line}\r" for line in lines).encode()
     (written,) = translator(name, **systems).forward(Document.of("hl7v2", data))
     return json.loads(written.document.data or b"")
 
 
-def resources(made: Any, type_: str) -> list[Any]:
-    return [one["resource"] for one in made["entry"] if one["resource"]["resourceType"] == type_]
+def resources(transaction: Any, type_: str) -> list[Any]:
+    return [entry["resource"] for entry in transaction["entry"] if entry["resource"]["resourceType"] == type_]
 
 
-def conditions(made: Any) -> list[str]:
-    """By what the server knows each resource again."""
-    return [one["request"].get("ifNoneExist") or one["request"]["url"].split("?")[1] for one in made["entry"]]
+def conditions(transaction: Any) -> list[str]:
+    """Return the search condition that identifies each resource on the server."""
+    return [
+        entry["request"].get("ifNoneExist") or entry["request"]["url"].split("?")[1]
+        for entry in transaction["entry"]
+    ]
 
 
 def errors_in(data: bytes) -> list[str]:
-    """What is wrong by the definitions of R4, without warnings."""
-    return [f"{one.place}: {one.found}" for one in validate(data).findings if not one.is_warning]
+    """Return the R4 validation errors, without warnings."""
+    return [
+        f"{finding.place}: {finding.found}" for finding in validate(data).findings if not finding.is_warning
+    ]
 
 
 def faults(resources: list[bytes]) -> list[Any]:
-    """What the peer finds wrong with each."""
+    """Return the errors that the third-party validator reports for each resource."""
     folder = require("fhir")
     done = subprocess.run(
         ["node", "validate.js"],

@@ -1,4 +1,4 @@
-"""Profiles as users write them."""
+"""Builders for user-defined profiles."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ URL = "http://example.org/profile"
 
 
 def profile(type_name: str, *elements: dict[str, Any], url: str = URL) -> dict[str, Any]:
-    """The type with these elements behind its own, which are replaced where they have the same id."""
+    """Return a profile of the type. `elements` update base elements with the same id or are appended."""
     base = Definitions().resource(f"http://hl7.org/fhir/StructureDefinition/{type_name}")
     assert base is not None
-    new = {one["id"]: one for one in elements}
-    own = base["snapshot"]["element"]
-    snapshot = [{**one, **new.pop(one.get("id", one["path"]), {})} for one in own]
+    new = {element["id"]: element for element in elements}
+    base_elements = base["snapshot"]["element"]
+    snapshot = [{**element, **new.pop(element.get("id", element["path"]), {})} for element in base_elements]
     snapshot += new.values()  # slices
     return {
         **base, "url": url, "name": "Own", "derivation": "constraint", "snapshot": {"element": snapshot},
@@ -32,16 +32,16 @@ def sliced(
 
 
 def part(id_: str, types: list[dict[str, Any]] | None = None, **more: Any) -> dict[str, Any]:
-    """An element of a slice; `id_` as in `Patient.identifier:ssn.system`."""
-    steps = [one.partition(":") for one in id_.split(".")]
+    """Return a slice element; `id_` looks like `Patient.identifier:ssn.system`."""
+    steps = [step.partition(":") for step in id_.split(".")]
     name = steps[-1][2]
-    made: dict[str, Any] = {
+    element: dict[str, Any] = {
         "id": id_,
-        "path": ".".join(one[0] for one in steps),
+        "path": ".".join(step[0] for step in steps),
         "min": 0,
         "max": "*",
         **more,
     }
     if name:
-        made["sliceName"] = name
-    return {**made, "type": types or [{"code": "string"}]}
+        element["sliceName"] = name
+    return {**element, "type": types or [{"code": "string"}]}

@@ -1,4 +1,4 @@
-"""Codes of systems that are here, of those that are here in part, and of those that users bring."""
+"""Code validation against bundled, partly bundled and user-supplied code systems."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ UNDECIDED = {"property": "x", "op": "=", "value": "y"}
     [
         ("urn:iso:std:iso:3166", "CH", True),
         ("urn:iso:std:iso:3166", "UJ", False),
-        ("urn:iso:std:iso:3166", "XK", None),  # Kosovo, as most write it
+        ("urn:iso:std:iso:3166", "XK", None),  # the usual code for Kosovo
         ("urn:iso:std:iso:3166", "UK", None),
         ("urn:iso:std:iso:3166", "ch", False),
         ("urn:iso:std:iso:3166", "CHE", None),
         ("urn:iso:std:iso:4217", "CHF", True),
         ("urn:iso:std:iso:4217", "Fr.", False),
-        ("urn:iso:std:iso:4217", "XQR", None),  # it can be new
+        ("urn:iso:std:iso:4217", "XQR", None),  # may be a new currency
         ("urn:ietf:bcp:13", "text/html; charset=utf-8", True),
         ("urn:ietf:bcp:13", "html", False),
         ("urn:ietf:bcp:47", "de-CH", True),
@@ -49,15 +49,19 @@ UNDECIDED = {"property": "x", "op": "=", "value": "y"}
         (SNOMED, "80146002", None),
     ],
 )
-def test_what_is_known_of_a_system_decides(system: str, code: str, is_right: bool | None) -> None:
+def test_code_lookup_in_bundled_systems(system: str, code: str, is_right: bool | None) -> None:
     assert VALUE_SETS.has_code(system, code) is is_right
 
 
 def said(resource: dict[str, Any], validator: Validator | None = None) -> list[tuple[str, str]]:
-    """Place and text of what is found, and of what is not checked."""
+    """Return the path and text of each finding; unchecked items start with "?"."""
     data = json.dumps(resource).encode()
     findings = (validate(data) if validator is None else validate_file(data, validator)).findings
-    return [(one.place, f"{'?' * one.not_checked}{one.found}") for one in findings if one.rule != "dom-6"]
+    return [
+        (finding.place, f"{'?' * finding.not_checked}{finding.found}")
+        for finding in findings
+        if finding.rule != "dom-6"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -67,27 +71,29 @@ def said(resource: dict[str, Any], validator: Validator | None = None) -> list[t
         (" married ", None, []),
         ("Single", None, ["'Single'"]),
         ("Single", "en-GB", ["'Single'"]),
-        ("verheiratet", "de", [f"?names of codes of {MARITAL} in the language 'de'"]),
+        ("verheiratet", "de", [f"?display names of {MARITAL} in the language 'de'"]),
     ],
 )
-def test_the_name_of_a_code_is_compared(display: str, language: str | None, found: list[str]) -> None:
+def test_display_name_is_checked(display: str, language: str | None, found: list[str]) -> None:
     coding = {"system": MARITAL, "code": "M", "display": display}
     patient = {"resourceType": "Patient", "maritalStatus": {"coding": [coding]}}
     if language is not None:
         patient["language"] = language
-    assert said(patient) == [("Patient.maritalStatus.coding[0].display", one) for one in found]
+    assert said(patient) == [("Patient.maritalStatus.coding[0].display", text) for text in found]
 
 
-def test_a_unit_is_never_corrected_to_another_one() -> None:
+def test_unit_suggestion_is_the_same_unit() -> None:
     quantity = {"value": 1, "system": UCUM, "code": "µg/L"}
     patient = {
         "resourceType": "Basic",
         "code": {"text": "x"},
         "extension": [{"url": "x", "valueQuantity": quantity}],
     }
-    (finding,) = [one for one in validate(json.dumps(patient).encode()).findings if "µ" in one.found]
+    (finding,) = [
+        finding for finding in validate(json.dumps(patient).encode()).findings if "µ" in finding.found
+    ]
     assert finding.is_warning
-    assert finding.expected == f"a code of {UCUM} (did you mean ug/L?)"
+    assert finding.expected == f"a code from {UCUM} (did you mean ug/L?)"
 
 
 def concept(code: str, parent: str, display: str) -> dict[str, Any]:
@@ -127,37 +133,41 @@ def condition(code: str, **more: Any) -> dict[str, Any]:
 
 
 def brought(folder: Path, *definitions: dict[str, Any]) -> Validator:
-    """By a package with these."""
-    for number, one in enumerate(definitions):
-        (folder / f"{number}.json").write_text(json.dumps(one))
+    """Return a validator that uses a package with these definitions."""
+    for number, definition in enumerate(definitions):
+        (folder / f"{number}.json").write_text(json.dumps(definition))
     loaded = load_definitions([folder])
     assert loaded.problems == []
     return Validator(loaded.definitions, profiles=[URL])
 
 
-def test_codes_of_snomed_come_from_the_users_package(tmp_path: Path) -> None:
+def test_snomed_codes_come_from_user_package(tmp_path: Path) -> None:
     asthma, appendectomy, unknown = condition("195967001"), condition("80146002"), condition("1")
-    known = brought(tmp_path, OWN, DISEASES, CODES)
-    assert said(asthma, known) == []
-    assert said(appendectomy, known) == [("Condition.code", f"'80146002' of {SNOMED}")]
-    assert ("Condition.code.coding[0].code", "'1'") in said(unknown, known)
+    validator = brought(tmp_path, OWN, DISEASES, CODES)
+    assert said(asthma, validator) == []
+    assert said(appendectomy, validator) == [("Condition.code", f"'80146002' of {SNOMED}")]
+    assert ("Condition.code.coding[0].code", "'1'") in said(unknown, validator)
     (tmp_path / "2.json").unlink()
     without = brought(tmp_path, OWN, DISEASES)
-    for one in (asthma, appendectomy, unknown):
-        assert said(one, without) == [("Condition.code.coding[0]", f"?codes of {SNOMED}")]
+    for resource in (asthma, appendectomy, unknown):
+        assert said(resource, without) == [("Condition.code.coding[0]", f"?codes of {SNOMED}")]
 
 
-def test_codes_that_somebody_else_has_worked_out_count(tmp_path: Path) -> None:
+def test_complete_value_set_expansion_is_used(tmp_path: Path) -> None:
     contains = [{"system": SNOMED, "code": "195967001"}]
     expanded = {**DISEASES, "expansion": {"timestamp": "2026-01-31", "total": 1, "contains": contains}}
-    whole = brought(tmp_path, OWN, expanded)
-    assert ("Condition.code", f"'80146002' of {SNOMED}") in said(condition("80146002"), whole)
+    validator = brought(tmp_path, OWN, expanded)
+    assert ("Condition.code", f"'80146002' of {SNOMED}") in said(condition("80146002"), validator)
     page = {**expanded, "expansion": {**expanded["expansion"], "total": 200}}
-    assert not [one for one in said(condition("80146002"), brought(tmp_path, OWN, page)) if one[1][0] != "?"]
+    assert not [
+        finding
+        for finding in said(condition("80146002"), brought(tmp_path, OWN, page))
+        if finding[1][0] != "?"
+    ]
 
 
-def test_lists_of_the_standard_that_are_left_out_stay_unchecked(tmp_path: Path) -> None:
-    """With all codes of SNOMED CT nobody knows yet which of them a value set lists."""
+def test_omitted_standard_code_lists_stay_unchecked(tmp_path: Path) -> None:
+    """Having all SNOMED CT codes does not reveal which of them a value set lists."""
     value_sets = ValueSets(brought(tmp_path, OWN, DISEASES, CODES).definitions)
     listed = value_sets.find("http://hl7.org/fhir/ValueSet/designation-use")
     assert listed is not None
@@ -165,7 +175,7 @@ def test_lists_of_the_standard_that_are_left_out_stay_unchecked(tmp_path: Path) 
 
 
 def rule(*codes: str, system: str = "urn:own", **more: Any) -> dict[str, Any]:
-    concepts = {"concept": [{"code": one} for one in codes]} if codes else {}
+    concepts = {"concept": [{"code": code} for code in codes]} if codes else {}
     return {"system": system, **concepts, **more}
 
 
@@ -183,25 +193,27 @@ def rule(*codes: str, system: str = "urn:own", **more: Any) -> dict[str, Any]:
         ({"include": [{"valueSet": [f"{URL}/nowhere"]}]}, {"a": None}),
     ],
 )  # fmt: skip
-def test_what_a_value_set_includes_and_excludes(
-    compose: dict[str, Any], known: dict[str, bool | None]
-) -> None:
-    own = {"resourceType": "ValueSet", "url": URL, "compose": compose}
+def test_value_set_include_and_exclude(compose: dict[str, Any], known: dict[str, bool | None]) -> None:
+    value_set = {"resourceType": "ValueSet", "url": URL, "compose": compose}
     other = {"resourceType": "ValueSet", "url": f"{URL}/other", "compose": {"include": [rule("b", "c")]}}
-    value_sets = ValueSets(Definitions([own, other]))
+    value_sets = ValueSets(Definitions([value_set, other]))
     system = compose["include"][0].get("system", "urn:own")
     for code, is_member in known.items():
         assert value_sets.is_member(URL, {"system": system, "code": code}) is is_member, code
 
 
-def test_a_function_that_nobody_knows_leaves_a_rule_unchecked(tmp_path: Path) -> None:
+def test_unknown_function_leaves_rule_unchecked(tmp_path: Path) -> None:
     rules = [
         {"key": "own-1", "severity": "error", "human": "Mystery", "expression": "code.mystery()"},
         {"key": "own-2", "severity": "error", "human": "Has a note", "expression": "note.exists()"},
     ]
-    own = profile("Condition", {"id": "Condition", "constraint": rules})
-    findings = validate_file(json.dumps(condition("1")).encode(), brought(tmp_path, own)).findings
-    assert [(one.place, one.found) for one in findings if one.not_checked and "rule" in one.found] == [
-        ("Condition", "rule own-1")
+    custom = profile("Condition", {"id": "Condition", "constraint": rules})
+    findings = validate_file(json.dumps(condition("1")).encode(), brought(tmp_path, custom)).findings
+    assert [
+        (finding.place, finding.found)
+        for finding in findings
+        if finding.not_checked and "rule" in finding.found
+    ] == [("Condition", "rule own-1")]
+    assert [(finding.place, finding.rule) for finding in findings if not finding.is_warning] == [
+        ("Condition", "own-2")
     ]
-    assert [(one.place, one.rule) for one in findings if not one.is_warning] == [("Condition", "own-2")]

@@ -1,4 +1,4 @@
-"""The compiled definitions say what the official ones do."""
+"""The compiled definitions match the official ones."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ def test_a_type_has_its_elements_with_types_and_cardinality() -> None:
     assert (link.min, link.max) == (0, None)
     other = link.children["other"]
     assert (other.min, other.max, other.types[0].code) == (1, 1, "Reference")
-    assert [one.rpartition("/")[2] for one in other.types[0].target_profiles] == ["Patient", "RelatedPerson"]
+    assert [url.rpartition("/")[2] for url in other.types[0].target_profiles] == ["Patient", "RelatedPerson"]
     kind = link.children["type"].binding
     assert kind is not None
     assert (kind.strength, kind.value_set) == ("required", "http://hl7.org/fhir/ValueSet/link-type|4.0.1")
     assert list(patient.root.children["deceased"].keys()) == ["deceasedBoolean", "deceasedDateTime"]
-    assert "dom-6" in {one.key for one in patient.root.constraints}
+    assert "dom-6" in {constraint.key for constraint in patient.root.constraints}
 
 
-def test_an_element_refers_to_another_ones_content() -> None:
+def test_content_reference_shares_children() -> None:
     questionnaire = DEFINITIONS.type("Questionnaire")
     assert questionnaire is not None
     item = questionnaire.root.children["item"]
@@ -45,9 +45,9 @@ def test_an_element_refers_to_another_ones_content() -> None:
 
 
 def test_every_structure_can_be_read() -> None:
-    found = [DEFINITIONS.type(url) for url in DEFINITIONS.urls() if "/StructureDefinition/" in url]
-    assert len(found) == 649
-    assert None not in found
+    structures = [DEFINITIONS.type(url) for url in DEFINITIONS.urls() if "/StructureDefinition/" in url]
+    assert len(structures) == 649
+    assert None not in structures
 
 
 def test_a_version_is_compared() -> None:
@@ -58,18 +58,20 @@ def test_a_version_is_compared() -> None:
 
 @pytest.mark.skipif(not OFFICIAL.is_dir(), reason="the official definitions are not there")
 @pytest.mark.parametrize("name", ["Meta", "Binary"])
-def test_what_the_packages_maker_added_is_gone(name: str) -> None:
+def test_packager_additions_are_removed(name: str) -> None:
     official = json.loads((OFFICIAL / f"StructureDefinition-{name}.json").read_bytes())
-    ours = DEFINITIONS.type(name)
-    assert ours is not None
-    names = [one["path"].partition(".")[2] for one in official["snapshot"]["element"]]
-    assert list(ours.root.children) == names[1:]
+    compiled = DEFINITIONS.type(name)
+    assert compiled is not None
+    names = [element["path"].partition(".")[2] for element in official["snapshot"]["element"]]
+    assert list(compiled.root.children) == names[1:]
 
 
 def test_no_codes_of_snomed_ct_are_listed() -> None:
     """Each user needs a licence for them."""
-    found = [DEFINITIONS.resource(url) or {} for url in standard_urls() if "/ValueSet/" in url]
-    rules = [rule for one in found for part in one.get("compose", {}).values() for rule in part]
+    value_sets = [DEFINITIONS.resource(url) or {} for url in standard_urls() if "/ValueSet/" in url]
+    rules = [
+        rule for value_set in value_sets for part in value_set.get("compose", {}).values() for rule in part
+    ]
     of_snomed = [rule for rule in rules if rule.get("system") == SNOMED]
     assert len(of_snomed) > 100
     assert [rule for rule in of_snomed if "concept" in rule] == []
@@ -78,7 +80,7 @@ def test_no_codes_of_snomed_ct_are_listed() -> None:
 
 @pytest.mark.interop
 @pytest.mark.long
-def test_the_script_makes_the_same_file_of_the_package() -> None:
+def test_script_reproduces_bundled_definitions() -> None:
     script, packed = runpy.run_path(str(SCRIPT)), io.BytesIO()
     folder = Path(require("fhir")) / "node_modules/@medplum/definitions/dist/fhir/r4"
     with tarfile.open(fileobj=packed, mode="w") as archive:
@@ -108,20 +110,20 @@ def test_numbers_keep_all_their_digits(number: str) -> None:
         (b"[1]", "found other JSON"),
         (b'{"a": {"b": 1, "b": 1}}', "found 'b' twice"),
         (b'{"a": "x\\u0022:", "b": 1, "b" : 1}', "found 'b' twice"),
-        (b'{"a":' * 100_000, "found no JSON that can be read"),
-        (b'{"a":' * 2000 + b"1" + b"}" * 2000, "found no JSON that can be read: too many levels"),
-        (b'{"a": 1e-9999999999999999999999}', "found a number whose exponent has no end"),
-        (b'{"a": ' + b"9" * 5000 + b"}", "found no JSON that can be read"),
-        (b'{"a": "\xff"}', "found a character that is not written in UTF-8"),
-        ('{"a": 1}'.encode("utf-16"), "found a text in UTF-16"),
+        (b'{"a":' * 100_000, "found unreadable JSON"),
+        (b'{"a":' * 2000 + b"1" + b"}" * 2000, "found JSON with too many levels of nesting"),
+        (b'{"a": 1e-9999999999999999999999}', "found a number with an excessively large exponent"),
+        (b'{"a": ' + b"9" * 5000 + b"}", "found unreadable JSON"),
+        (b'{"a": "\xff"}', "found a byte sequence that is not valid UTF-8"),
+        ('{"a": 1}'.encode("utf-16"), "found text in UTF-16"),
     ],
 )
-def test_what_is_no_resource_is_explained(data: bytes, said: str) -> None:
+def test_unreadable_json_is_explained(data: bytes, said: str) -> None:
     with pytest.raises(UnreadableResource) as raised:
         read_json(data)
     assert str(raised.value).startswith(said)
 
 
-def test_texts_that_look_like_names_are_no_names() -> None:
+def test_strings_that_resemble_keys_are_not_keys() -> None:
     data = b'{"div": "<p class=\\"a\\": b>", "b": "\\u0022:"}'
     assert read_json(data)["b"] == '":'

@@ -1,4 +1,4 @@
-"""One planted fault for each rule, found at the right place and nowhere else."""
+"""One injected error per rule, reported at the right path and nowhere else."""
 
 from __future__ import annotations
 
@@ -16,33 +16,35 @@ GONE = object()
 
 
 def planted(path: str, value: Any) -> dict[str, Any]:
-    """A copy in which the element at `Patient.name[0].given` has another value; GONE removes it."""
+    """Return a copy with `value` at `path`, such as `Patient.name[0].given`. GONE removes the element."""
     name, *steps = path.replace("[", ".").replace("]", "").split(".")
     root = copy.deepcopy(GOOD[name])
-    here: Any = root
+    node: Any = root
     for step in steps[:-1]:
-        here = here[int(step) if step.isdigit() else step]
+        node = node[int(step) if step.isdigit() else step]
     last: Any = int(steps[-1]) if steps[-1].isdigit() else steps[-1]
     if value is GONE:
-        del here[last]
-    elif isinstance(here, list) and last == len(here):
-        here.append(value)
+        del node[last]
+    elif isinstance(node, list) and last == len(node):
+        node.append(value)
     else:
-        here[last] = value
+        node[last] = value
     return root
 
 
 def faults(resource: dict[str, Any]) -> list[tuple[str, str]]:
     findings = validate(json.dumps(resource).encode()).findings
     return [
-        (one.place, f"found {one.found}, expected {one.expected}") for one in findings if not one.is_warning
+        (finding.place, f"found {finding.found}, expected {finding.expected}")
+        for finding in findings
+        if not finding.is_warning
     ]
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_what_is_right_has_no_findings(name: str) -> None:
+def test_valid_resource_has_no_findings(name: str) -> None:
     findings = validate(json.dumps(GOOD[name]).encode()).findings
-    assert [one for one in findings if not one.not_checked] == []
+    assert [finding for finding in findings if not finding.not_checked] == []
 
 
 @pytest.mark.parametrize(
@@ -73,7 +75,7 @@ def test_what_is_right_has_no_findings(name: str) -> None:
         ("Patient.contact[0].name.use", "x", "Patient.contact[0].name.use", "found 'x', expected one of"),
         ("Patient.maritalStatus.coding[0].code", "Q", "Patient.maritalStatus.coding[0].code", "found 'Q'"),
         ("Patient.maritalStatus.coding[0].code", "married", "Patient.maritalStatus.coding[0].code",
-         f"found 'married', expected a code of {TERMS}v3-MaritalStatus (did you mean M?)"),
+         f"found 'married', expected a code from {TERMS}v3-MaritalStatus (did you mean M?)"),
         ("Patient.identifier[0].system", "ssn", "Patient.identifier[0].system", "found 'ssn', expected a wh"),
         # invariants
         ("Patient.contact[0]", {"gender": "male"}, "Patient.contact[0]", "found a violation of pat-1"),
@@ -98,7 +100,7 @@ def test_what_is_right_has_no_findings(name: str) -> None:
         ("Bundle.entry[1].resource.patient.reference", "http://example.org/fhir/Device/d1",
          "Bundle.entry[1].resource.patient", "found a reference to 'Device'"),
         ("Bundle.entry[1].fullUrl", "http://example.org/fhir/Patient/d1", "Bundle.entry[1].fullUrl",
-         "found the address of a Patient, expected that of a Device"),
+         "found the URL of a Patient, expected that of a Device"),
         ("Bundle.entry[1].resource.resourceType", "Devise", "Bundle.entry[1].resource.resourceType",
          "found 'Devise', expected a type of FHIR R4 (did you mean Device?)"),
         # narrative
@@ -107,40 +109,45 @@ def test_what_is_right_has_no_findings(name: str) -> None:
         ("Patient.text.div", "<p>Jane</p>", "Patient.text.div", "found"),
     ],
 )  # fmt: skip
-def test_each_fault_is_found_at_its_place(path: str, value: Any, place: str, said: str) -> None:
-    found = faults(planted(path, value))
-    assert (found[0][0], found[0][1][: len(said)]) == (place, said)
-    # What contains it can be wrong too, and the clinic that nothing refers to any more
-    assert all(place.startswith(one) or one == "Patient.contained[0]" for one, _said in found), found
+def test_each_error_is_reported_at_its_path(path: str, value: Any, place: str, said: str) -> None:
+    errors = faults(planted(path, value))
+    assert (errors[0][0], errors[0][1][: len(said)]) == (place, said)
+    # Enclosing elements may be invalid too, as may the clinic once nothing refers to it
+    assert all(
+        place.startswith(error_path) or error_path == "Patient.contained[0]"
+        for error_path, _message in errors
+    ), errors
 
 
-def test_an_extension_that_is_not_here_is_not_checked() -> None:
-    """HL7 publishes more of them than R4 has. What is nearly one of R4 is told."""
+def test_unknown_extension_is_not_checked() -> None:
+    """HL7 publishes more extensions than R4 contains. A near match in R4 is suggested."""
     resource = planted("Patient.extension[0].url", f"{CORE}patient-birthplace")
     assert faults(resource) == []
-    (found,) = [one for one in validate(json.dumps(resource).encode()).findings if one.not_checked]
-    assert found.place == "Patient.extension[0]"
-    assert found.found == f"extension {CORE}patient-birthplace (did you mean {CORE}patient-birthPlace?)"
+    (unchecked,) = [
+        finding for finding in validate(json.dumps(resource).encode()).findings if finding.not_checked
+    ]
+    assert unchecked.place == "Patient.extension[0]"
+    assert unchecked.found == f"extension {CORE}patient-birthplace (did you mean {CORE}patient-birthPlace?)"
 
 
-def test_a_document_has_what_it_refers_to() -> None:
+def test_document_must_contain_referenced_resources() -> None:
     subject = {"reference": "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"}
     composition = {
         "resourceType": "Composition", "status": "final", "type": {"text": "Letter"}, "date": "2026",
         "author": [{"reference": "http://example.org/fhir/Device/d1"}], "title": "Letter", "subject": subject,
     }  # fmt: skip
     first = {"fullUrl": "http://example.org/fhir/Composition/1", "resource": composition}
-    others = [{name: one[name] for name in ("fullUrl", "resource")} for one in BUNDLE["entry"]]
+    others = [{name: entry[name] for name in ("fullUrl", "resource")} for entry in BUNDLE["entry"]]
     document = {
         "resourceType": "Bundle", "type": "document", "timestamp": "2026-01-31T08:05:00Z",
         "identifier": {"system": "urn:oid:1.2", "value": "1"}, "entry": [first, *others],
     }  # fmt: skip
     assert faults(document) == []
     document["entry"] = [first, others[0]]
-    assert [place for place, _said in faults(document)] == ["Bundle.entry[0].resource.author[0].reference"]
+    assert [path for path, _message in faults(document)] == ["Bundle.entry[0].resource.author[0].reference"]
 
 
-def test_an_outcome_names_place_line_and_rule() -> None:
+def test_outcome_has_path_line_and_rule() -> None:
     text = json.dumps(planted("Patient.contact[0]", {"gender": "male"}), indent=1)
     issues = outcome_of(validate(text.encode()).findings)["issue"]
     line = text[: text.index('"contact"')].count("\n") + 2
@@ -161,11 +168,11 @@ def test_an_outcome_names_place_line_and_rule() -> None:
     )
 
 
-def test_an_outcome_has_the_error_behind_many_warnings() -> None:
+def test_outcome_lists_error_before_many_warnings() -> None:
     kinds = [{"type": {"coding": [{"system": f"urn:{number}", "code": "x"}]}} for number in range(150)]
     resource = {"resourceType": "Patient", "identifier": kinds, "gender": "F"}
     findings = validate(json.dumps(resource).encode()).findings
-    assert all(one.is_warning for one in findings[:100])
+    assert all(finding.is_warning for finding in findings[:100])
     first, *_others, last = outcome_of(findings)["issue"]
     assert (first["severity"], first["expression"]) == ("error", ["Patient.gender"])
-    assert last["diagnostics"] == "there are more: the first 100 are shown"
+    assert last["diagnostics"] == "too many issues: only the first 100 are shown"

@@ -1,4 +1,4 @@
-"""Bad input gets an answer that names its limit, in little time."""
+"""Oversized input is rejected quickly with a finding that names the limit."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
     [
         (
             nested(b'"a":{', b'"b":1', b"}", 100_000),
-            "no JSON that can be read: too many levels",
+            "JSON with too many levels of nesting",
             "100 at most",
         ),
         (
             nested(b'"extension":[{"url":"http://x",', b'"valueString":"x"', b"}]", 150),
-            "more levels",
+            "too many levels of nesting",
             "100 at most",
         ),
         (
@@ -46,7 +46,7 @@ def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
             .replace(
                 b'"display":"x"', b'"assigner":{"identifier":{' * 99 + b'"value":"x"' + b"}}" * 99 + b"}"
             ),
-            "more levels",
+            "too many levels of nesting",
             "100 at most",
         ),
         (
@@ -66,39 +66,39 @@ def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
 def test_the_limit_is_named(data: bytes, found: str, expected: str) -> None:
     findings = validate(data).findings
     assert len(findings) <= FAULTS_MAX + 2
-    said = [(one.found, one.expected) for one in findings]
-    assert any(one[0] == found and one[1].startswith(expected) for one in said), said[-3:]
+    messages = [(finding.found, finding.expected) for finding in findings]
+    assert any(message[0] == found and message[1].startswith(expected) for message in messages), messages[-3:]
 
 
-def test_what_repeats_is_told_once_and_counted() -> None:
+def test_repeated_findings_are_capped_and_counted() -> None:
     coding = {"system": "http://loinc.org", "code": "1-8"}
     result = {"resourceType": "Observation", "status": "final", "code": {"coding": [coding]}}
     verdict = validate(json.dumps(result).encode() + b"\n" + (json.dumps(result).encode() + b"\n") * 99)
-    said = [one.found for one in verdict.findings]
-    assert said.count("a violation of dom-6") == REPEATED_MAX
-    assert f"a violation of dom-6 (100 times, {REPEATED_MAX} of them shown)" in said
-    assert "codes of http://loinc.org (100 times)" in said
+    messages = [finding.found for finding in verdict.findings]
+    assert messages.count("a violation of dom-6") == REPEATED_MAX
+    assert f"a violation of dom-6 (100 times, {REPEATED_MAX} of them shown)" in messages
+    assert "codes of http://loinc.org (100 times)" in messages
     assert verdict.summary == "100 resources"
 
 
-def test_contained_resources_are_counted_in_one_go() -> None:
-    """The rule's own expression goes through all of them for each: minutes."""
+def test_contained_resources_are_checked_in_one_pass() -> None:
+    """The rule's FHIRPath expression is quadratic and would take minutes."""
     contained = [{"resourceType": "Device", "id": f"d{number}"} for number in range(5_000)]
     parts = [
-        {"url": "http://example.org/part", "valueReference": {"reference": f"#d{one}"}}
-        for one in range(4_999)
+        {"url": "http://example.org/part", "valueReference": {"reference": f"#d{index}"}}
+        for index in range(4_999)
     ]
     data = json.dumps({"resourceType": "Patient", "extension": parts, "contained": contained}).encode()
-    errors = [one.place for one in validate(data).findings if not one.is_warning]
+    errors = [finding.place for finding in validate(data).findings if not finding.is_warning]
     assert errors == ["Patient.contained[4999]"]
 
 
-def test_what_cannot_be_checked_is_counted_to_its_end() -> None:
+def test_unchecked_items_beyond_limit_are_counted() -> None:
     extensions = [{"url": f"http://example.org/{number}", "valueString": "x"} for number in range(1_500)]
     findings = validate(json.dumps({"resourceType": "Patient", "extension": extensions}).encode()).findings
-    unchecked = [one.found for one in findings if one.not_checked]
+    unchecked = [finding.found for finding in findings if finding.not_checked]
     assert len(unchecked) == FAULTS_MAX + 1
-    assert unchecked[-1] == "something else (500 times)"
+    assert unchecked[-1] == "further items (500 times)"
 
 
 def xml(elements: str) -> bytes:
@@ -110,8 +110,8 @@ def coded(count: int, coding: bytes) -> bytes:
 
 
 def linked(count: int) -> bytes:
-    """Each Patient of a Bundle refers to the next one."""
-    links = [{"other": {"reference": f"Patient/{one + 1}"}, "type": "refer"} for one in range(count)]
+    """Return a Bundle in which each Patient refers to the next."""
+    links = [{"other": {"reference": f"Patient/{index + 1}"}, "type": "refer"} for index in range(count)]
     entries = [
         {
             "fullUrl": f"http://x.org/Patient/{number}",
@@ -133,20 +133,20 @@ MANY: Mapping[str, Callable[[int], bytes]] = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", MANY)
-def test_time_and_memory_grow_with_the_input_and_not_faster(name: str) -> None:
-    """Sixteen times as much takes sixteen times as long. Work for each pair would take 256 times."""
-    count = 2_000 if "repeat" in name else 100  # to copy a list is quick
+def test_time_and_memory_grow_linearly(name: str) -> None:
+    """16 times the input takes 16 times as long; quadratic work would take 256 times."""
+    count = 2_000 if "repeat" in name else 100  # copying a list is fast
     few, many = MANY[name](count), MANY[name](16 * count)
     validate(few)  # definitions are read once
     seconds, peaks = [], []
     for data in (few, many):
         spent = []
-        for _ in range(3):  # in one of them, Python may look through all that other tests left
+        for _ in range(3):  # one run may include garbage collection of other tests' objects
             started = time.thread_time()
             validate(data)
             spent.append(time.thread_time() - started)
         seconds.append(min(spent))
-    for size in (100, 1_600):  # to trace memory takes time
+    for size in (100, 1_600):  # tracing memory is slow
         data = MANY[name](size)
         tracemalloc.start()
         validate(data)
@@ -157,7 +157,7 @@ def test_time_and_memory_grow_with_the_input_and_not_faster(name: str) -> None:
 
 
 def with_unknown_names(number: int) -> bytes:
-    """Of a profile, an extension and a code system."""
+    """Return a resource with an unknown profile, extension and code system."""
     url = f"http://example.org/{number}"
     resource = {
         "resourceType": "Observation",
@@ -170,8 +170,8 @@ def with_unknown_names(number: int) -> bytes:
 
 
 @pytest.mark.long
-def test_names_that_nobody_knows_are_not_remembered() -> None:
-    """A gateway judges resources for years."""
+def test_unknown_urls_are_not_cached() -> None:
+    """A gateway validates resources for years without a restart."""
     for number in range(300):
         validate(with_unknown_names(number))
     tracemalloc.start()
@@ -184,16 +184,16 @@ def test_names_that_nobody_knows_are_not_remembered() -> None:
     assert grown < 30_000
 
 
-def test_what_was_meant_is_not_looked_for_among_all_codes_of_snomed() -> None:
-    words = (str(number) for number in range(1_000_000))
+def test_suggestions_do_not_scan_all_snomed_codes() -> None:
+    candidates = (str(number) for number in range(1_000_000))
     examination = standard_validator().examine({"resourceType": "Basic"})
-    assert examination.hint("5", words) == ""
-    assert int(next(words)) < 10_000
+    assert examination.hint("5", candidates) == ""
+    assert int(next(candidates)) < 10_000
     assert examination.hint("femal", ["male", "female"]) == " (did you mean female?)"
 
 
 def places(value: Any) -> Iterator[tuple[Any, Any]]:
-    """Each object or list with each of its names or numbers."""
+    """Yield every object or list with each of its keys or indexes."""
     for key, inner in list(value.items() if isinstance(value, dict) else enumerate(value)):
         yield value, key
         if isinstance(inner, dict | list):
@@ -202,7 +202,7 @@ def places(value: Any) -> Iterator[tuple[Any, Any]]:
 
 @pytest.mark.parametrize("name", GOOD)
 def test_wrong_types_everywhere_are_errors(name: str) -> None:
-    """First at each place alone, then at all of them."""
+    """Replace each value separately, then all at once."""
     other: tuple[Any, ...] = (None, 5, "x", [], {}, [[]], {"reference": 5}, {"resourceType": []})
     resource = copy.deepcopy(GOOD[name])
     for holder, key in places(resource):
@@ -210,11 +210,13 @@ def test_wrong_types_everywhere_are_errors(name: str) -> None:
         for value in other:
             if type(value) is not type(before):
                 holder[key] = value
-                assert any(not one.is_warning for one in validate(json.dumps(resource).encode()).findings)
+                assert any(
+                    not finding.is_warning for finding in validate(json.dumps(resource).encode()).findings
+                )
         holder[key] = before
     for value in other:
         everything = copy.deepcopy(GOOD[name])
         for holder, key in list(places(everything)):
             if not isinstance(holder[key], dict | list):
                 holder[key] = value
-        assert any(not one.is_warning for one in validate(json.dumps(everything).encode()).findings)
+        assert any(not finding.is_warning for finding in validate(json.dumps(everything).encode()).findings)

@@ -1,4 +1,4 @@
-"""One fault for each rule in copies of official examples: it is found at its place, and nothing else."""
+"""One injected error per rule in copies of official examples; only that error is reported."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ DEFINITIONS = Definitions()
 
 
 def by_pattern() -> list[dict[str, Any]]:
-    own = profile(
+    custom = profile(
         "Patient",
         *sliced(
             "Patient.identifier", "pattern", "type",
@@ -45,13 +45,13 @@ def by_pattern() -> list[dict[str, Any]]:
                  patternCodeableConcept=MEDICAL_RECORD),
         ),
     )  # fmt: skip
-    return [own]
+    return [custom]
 
 
 def by_type() -> list[dict[str, Any]]:
-    """Nested: the codes of the slice are sliced themselves."""
+    """Return a profile with nested slicing: the codings within the slice are sliced too."""
     systems = {"discriminator": [{"type": "value", "path": "system"}], "rules": "open"}
-    own = profile(
+    custom = profile(
         "Observation",
         *sliced(
             "Observation.component", "type", "value",
@@ -64,11 +64,11 @@ def by_type() -> list[dict[str, Any]]:
             part("Observation.component:measured.value[x]", [{"code": "Quantity"}], min=1, max="1"),
         ),
     )  # fmt: skip
-    return [own]
+    return [custom]
 
 
 def by_existence() -> list[dict[str, Any]]:
-    own = profile(
+    custom = profile(
         "Patient",
         *sliced(
             "Patient.identifier", "exists", "type",
@@ -76,13 +76,13 @@ def by_existence() -> list[dict[str, Any]]:
             part("Patient.identifier:typed.type", [{"code": "CodeableConcept"}], min=1, max="1"),
         ),
     )  # fmt: skip
-    return [own]
+    return [custom]
 
 
 def by_profile() -> list[dict[str, Any]]:
     person = profile("Practitioner", {"id": "Practitioner.name", "min": 1}, url=f"{URL}/person")
     target = {"code": "Reference", "targetProfile": [f"{URL}/person"]}
-    own = profile(
+    custom = profile(
         "CareTeam",
         *sliced(
             "CareTeam.participant", "profile", "member.resolve()",
@@ -90,51 +90,51 @@ def by_profile() -> list[dict[str, Any]]:
             part("CareTeam.participant:person.member", [target], min=1, max="1"),
         ),
     )  # fmt: skip
-    return [own, person]
+    return [custom, person]
 
 
 def of_slices() -> list[dict[str, Any]]:
-    again = {"discriminator": [{"type": "value", "path": "use"}], "rules": "open"}
-    own = profile(
+    reslicing = {"discriminator": [{"type": "value", "path": "use"}], "rules": "open"}
+    custom = profile(
         "Patient",
         *sliced(
             "Patient.identifier", "pattern", "type",
-            part("Patient.identifier:record", IDENTIFIER, slicing=again),
+            part("Patient.identifier:record", IDENTIFIER, slicing=reslicing),
             part("Patient.identifier:record.type", [{"code": "CodeableConcept"}], min=1, max="1",
                  patternCodeableConcept=MEDICAL_RECORD),
             part("Patient.identifier:record/usual", IDENTIFIER, min=1, max="1"),
             part("Patient.identifier:record/usual.use", [{"code": "code"}], max="1", fixedCode="usual"),
         ),
     )  # fmt: skip
-    return [own]
+    return [custom]
 
 
 def with_values() -> list[dict[str, Any]]:
     appendectomy = {"coding": [{"system": "http://snomed.info/sct", "code": "80146002"}]}
-    own = profile(
+    custom = profile(
         "Procedure",
         {"id": "Procedure.status", "fixedCode": "completed"},
         {"id": "Procedure.code", "patternCodeableConcept": appendectomy},
         {"id": "Procedure.performed[x]", "type": [{"code": "dateTime"}], "maxValueDateTime": "2013-12-31"},
         {"id": "Procedure.language", "maxLength": 2},
     )  # fmt: skip
-    return [own]
+    return [custom]
 
 
 NOT_IN_XML = {
     "type, complex",
     "unknown element",
     "choice, a type that it has not",
-}  # nobody can write them there
+}  # cannot be expressed in XML
 
 
 class Fault(NamedTuple):
-    """`value` is what stands at `path` of the example instead."""
+    """An injected error: `value` replaces the element at `path` of the example."""
 
     example: str
     path: str
     value: Any
-    found: Sequence[tuple[str, str]]  # place and rule of each error
+    found: Sequence[tuple[str, str]]  # path and rule of each expected error
     profiles: Callable[[], list[dict[str, Any]]] | None = None
     is_warning: bool = False
 
@@ -337,44 +337,45 @@ def example(name: str) -> Any:
 
 def planted(fault: Fault) -> Any:
     root = copy.deepcopy(example(fault.example))
-    *way, last = [
-        int(one) if one.isdigit() else one for one in fault.path.replace("[", ".").replace("]", "").split(".")
+    *parents, last = [
+        int(segment) if segment.isdigit() else segment
+        for segment in fault.path.replace("[", ".").replace("]", "").split(".")
     ]
-    here = root
-    for step in way:
-        here = here[step]
+    node = root
+    for step in parents:
+        node = node[step]
     if fault.value is GONE:
-        del here[last]
+        del node[last]
     else:
-        here[last] = fault.value
+        node[last] = fault.value
     return root
 
 
 def errors(data: bytes, fault: Fault) -> list[tuple[str, str]]:
-    """Or warnings: place and rule of each."""
+    """Return the path and rule of each error, or of each warning if `fault.is_warning`."""
     is_own = fault.profiles is not None
     validator = Validator(Definitions(fault.profiles()), profiles=[URL]) if is_own else standard_validator()
-    findings = [one for one in validate_file(data, validator).findings if not one.not_checked]
-    return [(one.place, one.rule) for one in findings if one.is_warning is fault.is_warning]
+    findings = [finding for finding in validate_file(data, validator).findings if not finding.not_checked]
+    return [(finding.place, finding.rule) for finding in findings if finding.is_warning is fault.is_warning]
 
 
-def test_an_outcome_leads_to_each_fault() -> None:
-    """Its expressions are FHIRPath, and each finds one element: value, though JSON has valueQuantity."""
+def test_outcome_expression_locates_each_error() -> None:
+    """Each FHIRPath expression selects one element; it uses value where JSON has valueQuantity."""
     paths = set()
     for name, fault in FAULTS.items():
         if name == "type, complex":
-            continue  # a text where an object should be: our own FHIRPath passes over it
+            continue  # a string in place of an object: our FHIRPath skips it
         resource = planted(fault)
         for issue in outcome_of(validate(write_json(resource)).findings)["issue"]:
             (path,) = issue["expression"]
-            found = compile_path(DEFINITIONS, resource["resourceType"], path)(resource, Context(resource))
-            assert len(found) == 1, path
+            selected = compile_path(DEFINITIONS, resource["resourceType"], path)(resource, Context(resource))
+            assert len(selected) == 1, path
             paths.add(path)
     assert {"Patient.link[0]", "Procedure", "Patient.extension[0].value"} <= paths
 
 
 @pytest.mark.parametrize("name", FAULTS)
-def test_a_planted_fault_is_found_at_its_place(name: str) -> None:
+def test_injected_error_is_reported_at_its_path(name: str) -> None:
     fault = FAULTS[name]
     assert errors(write_json(example(fault.example)), fault) == []
     resource = planted(fault)

@@ -1,4 +1,4 @@
-"""The gateway's server judges what is written by the profiles of its configuration."""
+"""The gateway's FHIR server validates writes against the configured profiles."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.drivers.fhir.server.fhir_callers import serving
 from tests.drivers.fhir.validation.valid_samples import PROFILE, URL
 
 
-def test_a_resource_that_breaks_a_configured_profile_is_refused(tmp_path: Path) -> None:
+def test_resource_violating_configured_profile_is_rejected(tmp_path: Path) -> None:
     package = tmp_path / "identified-patient.json"
     package.write_text(json.dumps(PROFILE))
 
@@ -18,10 +18,10 @@ def test_a_resource_that_breaks_a_configured_profile_is_refused(tmp_path: Path) 
         keys = {"write": ["Patient"], "packages": [str(package)], "profiles": [URL]}
         async with serving(tmp_path, **keys) as site:
             patient: dict[str, object] = {"resourceType": "Patient", "name": [{"family": "Doe"}]}
-            refused = await site.ask("POST", "Patient", patient)
-            assert refused.status == 422
-            errors = [one for one in refused.json["issue"] if one["severity"] == "error"]
-            assert [one["expression"] for one in errors] == [["Patient"]]  # the nearest element that is there
+            response = await site.ask("POST", "Patient", patient)
+            assert response.status == 422
+            errors = [issue for issue in response.json["issue"] if issue["severity"] == "error"]
+            assert [issue["expression"] for issue in errors] == [["Patient"]]  # the nearest existing element
             assert "expected identifier" in errors[0]["diagnostics"]
             patient["identifier"] = [{"system": "urn:oid:1.2", "value": "1"}]
             assert (await site.ask("POST", "Patient", patient)).status == 201

@@ -1,4 +1,4 @@
-"""What a profile asks for and nobody here can decide is reported. It does not pass in silence."""
+"""Profile constraints that cannot be evaluated are reported as unchecked instead of passing silently."""
 
 from __future__ import annotations
 
@@ -23,10 +23,13 @@ QUANTITY = {"value": 11, "system": UCUM, "code": "kg"}
 
 
 def examined(resource: dict[str, Any], *definitions: dict[str, Any]) -> tuple[list[str], list[str]]:
-    """Places of errors, then what was not checked."""
-    found = Validator(Definitions(definitions), profiles=[URL]).examine(resource)
-    errors = [path_of(one.steps) for one in found.faults if not one.is_warning]
-    return errors, [f"{path_of(one.steps)}: {what}" for (what, _why), one in found.unchecked.items()]
+    """Return the error paths and the unchecked items."""
+    examination = Validator(Definitions(definitions), profiles=[URL]).examine(resource)
+    errors = [path_of(finding.steps) for finding in examination.faults if not finding.is_warning]
+    return errors, [
+        f"{path_of(finding.steps)}: {subject}"
+        for (subject, _reason), finding in examination.unchecked.items()
+    ]
 
 
 @pytest.mark.parametrize(
@@ -34,7 +37,7 @@ def examined(resource: dict[str, Any], *definitions: dict[str, Any]) -> tuple[li
     [
         (profile("Observation", {"id": "Observation.subject", "type": [
             {"code": "Reference", "targetProfile": [UNKNOWN]}]}),
-         {"subject": {"reference": "Patient/1"}}, f"Observation.subject: what follows {UNKNOWN}"),
+         {"subject": {"reference": "Patient/1"}}, f"Observation.subject: conformance to {UNKNOWN}"),
         (profile("Observation", {"id": "Observation.value[x]", "type": [
             {"code": "Quantity", "profile": [UNKNOWN]}]}),
          {"valueQuantity": QUANTITY}, f"Observation.valueQuantity: profile {UNKNOWN}"),
@@ -57,7 +60,7 @@ def examined(resource: dict[str, Any], *definitions: dict[str, Any]) -> tuple[li
          {"component": [{"code": TEXT}]}, "Observation.component: slice own"),
     ],
 )  # fmt: skip
-def test_what_nobody_can_decide_is_not_checked(
+def test_undecidable_constraint_is_reported_as_unchecked(
     own: dict[str, Any], more: dict[str, Any], unchecked: str
 ) -> None:
     assert examined({**RESULT, **more}, own) == ([], [unchecked])
@@ -67,15 +70,15 @@ def test_one_of_several_profiles_is_enough() -> None:
     with_unit = profile("Quantity", {"id": "Quantity.unit", "min": 1}, url=f"{URL}/unit")
     with_code = profile("Quantity", {"id": "Quantity.code", "min": 1}, url=f"{URL}/code")
     type_ = {"code": "Quantity", "profile": [f"{URL}/unit", f"{URL}/code"]}
-    own = profile("Observation", {"id": "Observation.value[x]", "type": [type_]})
+    custom = profile("Observation", {"id": "Observation.value[x]", "type": [type_]})
     for quantity, errors in (
         ({"value": 1, "unit": "kg"}, []),
         (QUANTITY, []),
         ({"value": 1}, ["Observation.valueQuantity"]),
     ):
-        assert examined({**RESULT, "valueQuantity": quantity}, own, with_unit, with_code) == (errors, [])
+        assert examined({**RESULT, "valueQuantity": quantity}, custom, with_unit, with_code) == (errors, [])
     named = profile("Patient", {"id": "Patient.name", "min": 1}, url=f"{URL}/named")
-    known = profile("Patient", {"id": "Patient.gender", "min": 1}, url=f"{URL}/known")
+    gendered = profile("Patient", {"id": "Patient.gender", "min": 1}, url=f"{URL}/known")
     type_ = {"code": "Patient", "profile": [f"{URL}/named", f"{URL}/known"]}
     bundle = profile("Bundle", {"id": "Bundle.entry.resource", "type": [type_]})
     for elements, errors in (({"gender": "male"}, []), ({"active": True}, ["Bundle.entry[0].resource"])):
@@ -84,16 +87,16 @@ def test_one_of_several_profiles_is_enough() -> None:
             "resource": {"resourceType": "Patient", "id": "1", **elements},
         }
         resource = {"resourceType": "Bundle", "type": "collection", "entry": [entry]}
-        assert examined(resource, bundle, named, known) == (errors, [])
+        assert examined(resource, bundle, named, gendered) == (errors, [])
 
 
 def test_quantities_are_compared_in_their_units() -> None:
     limit = {"value": 10, "system": UCUM, "code": "kg"}
     element = {"id": "Observation.value[x]", "type": [{"code": "Quantity"}], "maxValueQuantity": limit}
-    own = profile("Observation", element)
+    custom = profile("Observation", element)
     for value, errors in ((9_999, []), (10_001, ["Observation.valueQuantity"])):
         grams = {"value": value, "system": UCUM, "code": "g"}
-        assert examined({**RESULT, "valueQuantity": grams}, own) == (errors, [])
+        assert examined({**RESULT, "valueQuantity": grams}, custom) == (errors, [])
 
 
 @pytest.mark.parametrize(
@@ -104,10 +107,8 @@ def test_quantities_are_compared_in_their_units() -> None:
         ({"type": "display", "required": True}, False),
     ],
 )
-def test_an_extension_can_ask_something_of_the_element_around_it(
-    item: dict[str, Any], is_right: bool
-) -> None:
-    """R4's own: type!='display' and (required=true or %extension.valueInteger=0)."""
+def test_extension_context_invariant(item: dict[str, Any], is_right: bool) -> None:
+    """The invariant is from R4: type!='display' and (required=true or %extension.valueInteger=0)."""
     least = {"url": f"{CORE}questionnaire-minOccurs", "valueInteger": 2}
     group = {
         "linkId": "1",
@@ -116,9 +117,9 @@ def test_an_extension_can_ask_something_of_the_element_around_it(
     }
     questionnaire = {"resourceType": "Questionnaire", "status": "draft", "item": [group]}
     findings = validate(json.dumps(questionnaire).encode()).findings
-    rules = [(one.place, one.rule) for one in findings if "minOccurs" in one.rule]
-    place = "Questionnaire.item[0].item[0].extension[0]"
-    assert rules == ([] if is_right else [(place, f"contextInvariant of {CORE}questionnaire-minOccurs")])
+    rules = [(finding.place, finding.rule) for finding in findings if "minOccurs" in finding.rule]
+    path = "Questionnaire.item[0].item[0].extension[0]"
+    assert rules == ([] if is_right else [(path, f"contextInvariant of {CORE}questionnaire-minOccurs")])
 
 
 @pytest.mark.parametrize(
@@ -126,30 +127,28 @@ def test_an_extension_can_ask_something_of_the_element_around_it(
     [
         ("element", "Observation.code", [], []),
         ("element", "Patient", ["Observation.code.extension[0]"], []),
-        ("fhirpath", "Observation.code", [], [f"Observation.code.extension[0]: where {URL}/own can stand"]),
+        ("fhirpath", "Observation.code", [], [f"Observation.code.extension[0]: the context of {URL}/own"]),
         ("extension", f"{URL}/other", ["Observation.code.extension[0]"], []),
     ],
 )
-def test_where_an_extension_can_stand(
-    kind: str, expression: str, errors: list[str], unchecked: list[str]
-) -> None:
-    own = profile("Extension", url=f"{URL}/own")
-    own["context"] = [{"type": kind, "expression": expression}]
+def test_extension_context(kind: str, expression: str, errors: list[str], unchecked: list[str]) -> None:
+    custom = profile("Extension", url=f"{URL}/own")
+    custom["context"] = [{"type": kind, "expression": expression}]
     extension = {"url": f"{URL}/own", "valueString": "x"}
-    plain = profile("Observation")
+    unconstrained = profile("Observation")
     resource = {**RESULT, "code": {"text": "x", "extension": [extension]}}
-    assert examined(resource, plain, own) == (errors, unchecked)
+    assert examined(resource, unconstrained, custom) == (errors, unchecked)
 
 
-def test_a_reference_says_the_type_that_it_has() -> None:
+def test_reference_type_must_match_target() -> None:
     for type_, is_right in (("Patient", True), ("Group", False)):
         subject = {"reference": "Patient/1", "type": type_}
         findings = validate(json.dumps({**RESULT, "subject": subject}).encode()).findings
-        errors = [(one.place, one.rule) for one in findings if not one.is_warning]
+        errors = [(finding.place, finding.rule) for finding in findings if not finding.is_warning]
         assert errors == ([] if is_right else [("Observation.subject.type", "definition of Reference.type")])
 
 
-def test_an_address_that_names_no_type_is_doubtful() -> None:
+def test_reference_url_with_unknown_type_is_a_warning() -> None:
     findings = validate(json.dumps({**RESULT, "subject": {"reference": "Patiant/1"}}).encode()).findings
-    (found,) = [one for one in findings if one.place == "Observation.subject.reference"]
-    assert (found.is_warning, found.expected) == (True, "the address of a resource (did you mean Patient?)")
+    (warning,) = [finding for finding in findings if finding.place == "Observation.subject.reference"]
+    assert (warning.is_warning, warning.expected) == (True, "the URL of a resource (did you mean Patient?)")

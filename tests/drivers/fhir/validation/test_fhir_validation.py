@@ -1,4 +1,4 @@
-"""What `gateway validate fhir` finds wrong, and that the official examples are right."""
+"""`gateway validate fhir` reports errors and accepts the official examples."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples
 
 def told(resource: Any) -> list[str]:
     text = resource if isinstance(resource, bytes) else json.dumps(resource).encode()
-    findings = [one for one in validate(text).findings if not one.is_warning]
-    return [f"{one.place}: found {one.found}, expected {one.expected}" for one in findings]
+    findings = [finding for finding in validate(text).findings if not finding.is_warning]
+    return [f"{finding.place}: found {finding.found}, expected {finding.expected}" for finding in findings]
 
 
 @pytest.mark.parametrize(
@@ -36,8 +36,8 @@ def told(resource: Any) -> list[str]:
         ({"deceasedDateTime": "2026-01-31T08:05:00"}, "Patient.deceasedDateTime: found"),
         ({"meta": {"lastUpdated": "2026-01-31"}}, "Patient.meta.lastUpdated: found '2026-01-31'"),
         ({"id": "a b"}, "Patient.id: found 'a b', expected 1 to 64 letters"),
-        ({"gender": None}, "Patient.gender: found null, expected no element"),
-        ({"gender": " "}, "Patient.gender: found ' ', expected no element"),
+        ({"gender": None}, "Patient.gender: found null, expected the element to be omitted"),
+        ({"gender": " "}, "Patient.gender: found ' ', expected the element to be omitted"),
         ({"name": []}, "Patient.name: found an empty list"),
         ({"name": [{}]}, "Patient.name[0]: found an empty object"),
         ({"name": [{"given": ["Jane", None], "_given": [None, {"id": "x"}]}]}, None),
@@ -48,10 +48,10 @@ def told(resource: Any) -> list[str]:
         ({"contained": [{"resourceType": "Patiant"}]}, "Patient.contained[0].resourceType: found 'Patiant'"),
     ],
 )  # fmt: skip
-def test_each_fault_is_named_with_its_path(elements: dict[str, Any], expected: str | None) -> None:
-    found = told({"resourceType": "Patient", **elements})
-    assert bool(found) == (expected is not None), found
-    assert not expected or found[0].startswith(expected)
+def test_each_error_is_reported_with_its_path(elements: dict[str, Any], expected: str | None) -> None:
+    errors = told({"resourceType": "Patient", **elements})
+    assert bool(errors) == (expected is not None), errors
+    assert not expected or errors[0].startswith(expected)
 
 
 @pytest.mark.parametrize(
@@ -63,44 +63,44 @@ def test_each_fault_is_named_with_its_path(elements: dict[str, Any], expected: s
         (b"{}", "resourceType: found nothing"),
         (b'{"resourceType": "Patient", "id": "a", "id": "b"}', "Patient.id: found 'id' twice"),
         (b"MSH|^~\\&|", "column 1: found no JSON"),
-        (b"[" * 100_000, ": found no JSON that can be read"),
+        (b"[" * 100_000, ": found JSON with too many levels of nesting"),
     ],
 )
-def test_what_is_no_resource_is_said(data: bytes, found: str) -> None:
+def test_input_that_is_not_a_resource_is_reported(data: bytes, found: str) -> None:
     assert told(data)[0].startswith(found)
 
 
 def test_a_file_can_have_a_resource_on_each_line() -> None:
     lines = b'{"resourceType": "Patient"}\n\n{"resourceType": "Patient", "gender": ""}\n'
     verdict = validate(lines)
-    errors = [(one.line, one.place) for one in verdict.findings if not one.is_warning]
+    errors = [(finding.line, finding.place) for finding in verdict.findings if not finding.is_warning]
     assert errors == [(3, "Patient.gender")]
     assert verdict.summary == "2 resources"
 
 
 @pytest.mark.long
 @pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
-def test_official_examples_are_right() -> None:
+def test_official_examples_are_valid() -> None:
     files = sorted(EXAMPLES.glob("*.json"))
     assert len(files) == 400
-    assert {file.name: found for file in files if (found := told(file.read_bytes()))} == {}
+    assert {file.name: errors for file in files if (errors := told(file.read_bytes()))} == {}
 
 
 @pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
-def test_xml_is_judged_as_json_is() -> None:
-    """With the same warnings, too, and what is not checked."""
+def test_xml_is_validated_like_json() -> None:
+    """Warnings and unchecked items match too."""
 
-    def found(data: bytes) -> list[tuple[str, str, str]]:
-        return sorted((one.place, one.found, one.rule) for one in validate(data).findings)
+    def findings_of(data: bytes) -> list[tuple[str, str, str]]:
+        return sorted((finding.place, finding.found, finding.rule) for finding in validate(data).findings)
 
     definitions = Definitions()
     for file in sorted(EXAMPLES.glob("*.json"))[::8]:
         data = file.read_bytes()
-        assert found(write_xml(read_json(data), definitions)) == found(data), file.name
+        assert findings_of(write_xml(read_json(data), definitions)) == findings_of(data), file.name
 
 
 @given(st.binary(), st.recursive(st.none() | st.booleans() | st.floats() | st.text(), st.lists))
-def test_whatever_the_bytes_there_is_a_verdict(data: bytes, value: Any) -> None:
+def test_any_bytes_produce_a_verdict(data: bytes, value: Any) -> None:
     assert isinstance(validate(data).summary, str)
     assert isinstance(
         validate(json.dumps({"resourceType": "Basic", "valueDate": value}).encode()).summary, str

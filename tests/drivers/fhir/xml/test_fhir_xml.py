@@ -1,4 +1,4 @@
-"""Resources as XML: the same as their JSON, there and back, by ourselves and by the package `fhir`."""
+"""Conversion of resources between XML and JSON, compared with the `fhir` package."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ XHTML = 'xmlns="http://www.w3.org/1999/xhtml"'
 
 
 def read(xml: str) -> Any:
-    found = read_xml(xml.encode(), DEFINITIONS)
-    assert found.findings == []
-    return found.resource
+    parsed = read_xml(xml.encode(), DEFINITIONS)
+    assert parsed.findings == []
+    return parsed.resource
 
 
 def examples() -> list[Any]:
@@ -41,7 +41,7 @@ def examples() -> list[Any]:
 
 
 def sorted_json(resource: Any) -> bytes:
-    """With all digits; names in one order."""
+    """Serialise with sorted keys, keeping all digits."""
     if isinstance(resource, dict):
         return b"{%s}" % b",".join(
             b"%a:%s" % (name, sorted_json(resource[name])) for name in sorted(resource)
@@ -52,24 +52,26 @@ def sorted_json(resource: Any) -> bytes:
 
 
 @pytest.mark.long
-def test_every_example_comes_back_the_same() -> None:
+def test_every_example_round_trips() -> None:
     resources = examples()
     assert len(resources) == 400
     for resource in resources:
         written = write_xml(resource, DEFINITIONS)
-        found = read_xml(written, DEFINITIONS)
-        assert found.findings == []
-        assert sorted_json(found.resource) == sorted_json(resource)
-        assert write_xml(found.resource, DEFINITIONS) == written
+        parsed = read_xml(written, DEFINITIONS)
+        assert parsed.findings == []
+        assert sorted_json(parsed.resource) == sorted_json(resource)
+        assert write_xml(parsed.resource, DEFINITIONS) == written
 
 
 def loosely(value: Any) -> Any:
-    """As the peer has it: numbers are texts, narrative loses blanks, values without value are left out."""
+    """Normalise for comparison with the peer, which writes numbers as strings, drops whitespace in narratives
+    and omits empty values.
+    """
     if isinstance(value, dict):
-        inner = {name: loosely(one) for name, one in value.items() if name != "div"}
-        return {name: one for name, one in inner.items() if one not in ({}, [], None)}
+        inner = {name: loosely(item) for name, item in value.items() if name != "div"}
+        return {name: item for name, item in inner.items() if item not in ({}, [], None)}
     if isinstance(value, list):
-        return [loosely(one) for one in value]
+        return [loosely(item) for item in value]
     is_number = isinstance(value, str) and re.fullmatch(r"-?\d+(\.\d+)?", value)
     return (
         float(value)
@@ -80,9 +82,9 @@ def loosely(value: Any) -> Any:
 
 @pytest.mark.long
 @pytest.mark.interop
-def test_a_peer_reads_what_is_written_and_writes_what_is_read() -> None:
+def test_xml_interoperates_with_peer() -> None:
     resources = examples()
-    lines = [write_json({"json": one, "xml": write_xml(one, DEFINITIONS).decode()}) for one in resources]
+    lines = [write_json({"json": item, "xml": write_xml(item, DEFINITIONS).decode()}) for item in resources]
     done = subprocess.run(
         ["node", "convert.js"],
         cwd=require("fhir"),
@@ -91,17 +93,17 @@ def test_a_peer_reads_what_is_written_and_writes_what_is_read() -> None:
         check=True,
         timeout=patience(60),
     )
-    answers = [json.loads(line) for line in done.stdout.splitlines()]
-    assert len(answers) == 400
-    for resource, theirs in zip(resources, answers, strict=True):
-        assert loosely(theirs["json"]) == loosely(resource)
+    responses = [json.loads(line) for line in done.stdout.splitlines()]
+    assert len(responses) == 400
+    for resource, converted in zip(resources, responses, strict=True):
+        assert loosely(converted["json"]) == loosely(resource)
         if (
             '"_event":[{"extension"' not in write_json(resource).decode()
         ):  # the peer writes it without its extension
-            assert loosely(read(theirs["xml"])) == loosely(resource)
+            assert loosely(read(converted["xml"])) == loosely(resource)
 
 
-def test_all_that_json_has_is_in_xml() -> None:
+def test_xml_preserves_all_json_features() -> None:
     resource = {
         "resourceType": "Patient",
         "id": "p",
@@ -129,7 +131,7 @@ def test_all_that_json_has_is_in_xml() -> None:
     )
 
 
-def test_it_is_read_as_people_write_it() -> None:
+def test_handwritten_xml_is_read() -> None:
     patient = {"resourceType": "Patient", "active": False, "name": [{"family": "Müller"}]}
     text = """<?xml version='1.0' encoding='{}'?>
         <!-- a comment --><f:Patient xmlns:f="http://hl7.org/fhir"
@@ -143,20 +145,20 @@ def test_it_is_read_as_people_write_it() -> None:
     assert read_xml(b"\xef\xbb\xbf" + text.format("utf-8").encode(), DEFINITIONS) == (patient, [])
 
 
-def test_a_narrative_with_prefixes_stands_alone() -> None:
+def test_prefixed_narrative_becomes_self_contained() -> None:
     narrative = '<h:div>1 &lt; 2<h:p class="a&quot;">x</h:p></h:div>'
-    found = read(
+    parsed = read(
         f'<Basic {FHIR} xmlns:h="http://www.w3.org/1999/xhtml"><text>{narrative}</text><code/></Basic>'
     )
-    assert found["text"]["div"] == f"<div {XHTML}>1 &lt; 2<p class='a\"'>x</p></div>"
+    assert parsed["text"]["div"] == f"<div {XHTML}>1 &lt; 2<p class='a\"'>x</p></div>"
 
 
-def test_what_is_no_value_stays_for_validation() -> None:
-    found = read(
+def test_invalid_values_are_kept_for_validation() -> None:
+    parsed = read(
         f'<Patient {FHIR}><colour value="red"/><active value="yes"/><name/><gender value="male"/>'
         '<gender value="female"/><multipleBirthInteger value="07"/></Patient>'
     )
-    assert found == {
+    assert parsed == {
         "resourceType": "Patient",
         "colour": "red",
         "active": "yes",
@@ -176,9 +178,9 @@ def test_what_is_no_value_stays_for_validation() -> None:
          "the attribute 'text'"),
     ],
 )  # fmt: skip
-def test_what_only_xml_can_have_wrong_is_found(xml: str, line: int, place: str, found: str) -> None:
+def test_xml_specific_errors_are_reported(xml: str, line: int, place: str, found: str) -> None:
     findings = read_xml(xml.encode(), DEFINITIONS).findings
-    assert [(one.line, one.place, one.found) for one in findings] == [(line, place, found)]
+    assert [(finding.line, finding.place, finding.found) for finding in findings] == [(line, place, found)]
 
 
 @pytest.mark.parametrize(
@@ -187,18 +189,24 @@ def test_what_only_xml_can_have_wrong_is_found(xml: str, line: int, place: str, 
         (b"", "found an empty file, expected a resource as XML"),
         (b"<Patient>", "found Patient in no namespace, expected http://hl7.org/fhir"),
         (b'<Patient xmlns="urn:x"/>', "found Patient in the namespace 'urn:x', expected http://hl7.org/fhir"),
-        (f"<Patient {FHIR}><name>".encode(), "found no XML (no element found)"),
-        (b'<!DOCTYPE p [<!ENTITY a "b">]><p>&a;</p>', "found a document type, which could bring entities"),
+        (f"<Patient {FHIR}><name>".encode(), "found invalid XML (no element found)"),
+        (b'<!DOCTYPE p [<!ENTITY a "b">]><p>&a;</p>', "found a DOCTYPE, which could declare entities"),
         (
             b'<!DOCTYPE p SYSTEM "http://127.0.0.1/x.dtd"><p/>',
-            "found a document type, which could bring entities",
+            "found a DOCTYPE, which could declare entities",
         ),
-        (b'<?xml version="1.0" encoding="zip"?><p/>', "found no text in the encoding 'zip', expected UTF-8"),
-        (f"<Patient {FHIR}>&nbsp;</Patient>".encode(), "found no XML (undefined entity)"),
-        (f"<Patient {FHIR}>{'<extension>' * 100_000}".encode(), "found more levels, expected 100 at most"),
+        (
+            b'<?xml version="1.0" encoding="zip"?><p/>',
+            "found data that cannot be decoded as 'zip', expected UTF-8",
+        ),
+        (f"<Patient {FHIR}>&nbsp;</Patient>".encode(), "found invalid XML (undefined entity)"),
+        (
+            f"<Patient {FHIR}>{'<extension>' * 100_000}".encode(),
+            "found too many levels of nesting, expected 100 at most",
+        ),
     ],
 )
-def test_what_cannot_be_read_is_said(xml: bytes, reason: str) -> None:
+def test_unreadable_xml_is_reported(xml: bytes, reason: str) -> None:
     started = time.process_time()
     with pytest.raises(UnreadableResource) as caught:
         read_xml(xml, DEFINITIONS)
@@ -214,14 +222,14 @@ def test_what_cannot_be_read_is_said(xml: bytes, reason: str) -> None:
         ({"name": ["x"]}, "Patient.name[0]: found 'x', expected an object"),
         (
             {"gender": "a\x00"},
-            "Patient.gender: found a control character, expected characters that XML can have",
+            "Patient.gender: found a control character, expected characters that are allowed in XML",
         ),
         ({"text": {"div": "<div>&nbsp;</div>"}}, "Patient.text.div: found no XHTML: undefined entity"),
         ({"text": {"div": "</div><script>"}}, "Patient.text.div: found no XHTML"),
         ({"contained": [{}]}, "Patient.contained[0]: found a NoneType, expected a type such as Patient"),
     ],
 )
-def test_what_cannot_be_written_is_said(elements: dict[str, Any], reason: str | None) -> None:
+def test_unwritable_resource_is_reported(elements: dict[str, Any], reason: str | None) -> None:
     if reason is None:
         write_xml({"resourceType": "Patient", **elements}, DEFINITIONS)
         return
@@ -242,16 +250,16 @@ def test_the_line_of_each_element_is_found() -> None:
             <valueQuantity>
                 <unit value="x"/></valueQuantity></Observation></resource></entry>
     </Bundle>""".encode()
-    wanted = {
+    expected = {
         ("Bundle",): 1,
         ("Bundle", "entry", 0, "resource", "name", 1, "given", 1): 6,
         ("Bundle", "entry", 0, "resource", "name", 1, "_given", 0): 5,
-        ("Bundle", "entry", 0, "resource", "name", 1, "family"): 4,  # it is missing
+        ("Bundle", "entry", 0, "resource", "name", 1, "family"): 4,  # a missing element
         ("Bundle", "entry", 1, "resource", "valueQuantity", "unit"): 10,
         ("Bundle", "entry", 1, "resource", "valueQuantity"): 9,
         ("Bundle", "entry", 2): 1,
     }
-    assert find_lines(xml, wanted) == wanted
+    assert find_lines(xml, expected) == expected
 
 
 @given(st.binary(max_size=60) | st.text(alphabet=f'<>/ ="{FHIR}Patientnme&;!-', max_size=60).map(str.encode))

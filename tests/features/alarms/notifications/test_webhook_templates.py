@@ -31,8 +31,7 @@ from tests.peers import LOOPBACK
 
 AWKWARD = 'Tür "3" \\ {token} {text} <!channel> [a](b)\r\nX-Added: 1 ' + "€" * 30
 SHOWN = AWKWARD.replace("\r\n", "  ")
-# no uplink
-COURIER = Courier(Sender(gateway="gw1", site="hall", zone=datetime.UTC, console=""), None, None)  # type: ignore[arg-type]
+COURIER = Courier(Sender(gateway="gw1", site="hall", zone=datetime.UTC, console=""), None, None)  # type: ignore[arg-type]  # no uplink
 
 
 class Receiver(http.server.HTTPServer):

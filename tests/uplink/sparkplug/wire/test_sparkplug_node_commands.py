@@ -140,7 +140,10 @@ def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: s
             f"found alias {NAME}, expected an alias from the DBIRTH of pump",
         ),
         (Metric(alias=99, double_value=1.0), "found alias 99"),
-        (Metric(name="hours", alias=SPEED, double_value=1.0), f"found alias {SPEED} of speed with the name hours"),
+        (
+            Metric(name="hours", alias=SPEED, double_value=1.0),
+            f"found alias {SPEED} of speed with the name hours",
+        ),
         (Metric(datatype=10, double_value=1.0), "found a metric without a name, expected a metric of pump"),
         (Metric(name="hours", datatype=10, double_value=1.0), "found float (DOUBLE), expected int"),
         (Metric(name="hours", datatype=11, boolean_value=True), "found bool (BOOLEAN), expected int"),

@@ -72,7 +72,7 @@ def meaning_of(title: str) -> str | None:
     if _COUNT.match(" ".join(tokens)):
         return "quantity"
     significant = [token for token in tokens if token not in FILLERS]
-    for words in (significant, [token for token in tokens if token not in FILLERS or token == "register"]):
+    for words in (significant, [word for word in tokens if word not in FILLERS or word == "register"]):
         if words and (meaning := MEANINGS.get("".join(words))):
             return meaning
     return None
