@@ -63,7 +63,7 @@ class ConfigurationChecker:
             for line in errors
             if line not in real_errors
         ]
-        notes += [line for line in report.warnings if "readable by everybody" not in line]  # about our copy
+        notes += [line for line in report.warnings if "world-readable secret" not in line]  # about our copy
         return Findings(self._shown(real_errors), self._shown(notes), report.site.name if report.site else "")
 
     def secret_files(self, files: Mapping[str, bytes]) -> list[str]:

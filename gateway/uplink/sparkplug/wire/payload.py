@@ -340,4 +340,4 @@ def _whole(context: str, kind: DataType, raw: int, widths: tuple[int, ...]) -> i
         for width in widths:
             if (1 << width) - top <= raw < 1 << width:
                 return raw - (1 << width)
-    raise Malformed(context, found=str(raw), expected=f"a {bits}-bit number for {kind.name}")
+    raise Malformed(context, found=str(raw), expected=f"a number of {bits} bits for {kind.name}")

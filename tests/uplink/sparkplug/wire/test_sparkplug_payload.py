@@ -292,7 +292,7 @@ def test_a_value_is_read_by_its_datatype(datatype: DataType, fields: dict[str, A
         (Metric(name="m", datatype=35, int_value=1), "datatype 35"),
         (Metric(name="m", datatype=3, string_value="1"), "found string_value, expected int_value"),
         (Metric(name="m", datatype=12), "found no value, expected string_value for STRING"),
-        (Metric(alias=7, datatype=1, int_value=300), "metric 7: found 300, expected a 8-bit number"),
+        (Metric(alias=7, datatype=1, int_value=300), "metric 7: found 300, expected a number of 8 bits"),
         (Metric(name="m", datatype=5, int_value=256), "found 256"),
         (Metric(name="m", datatype=3, long_value=2**31), "found 2147483648"),
     ],
