@@ -1,4 +1,4 @@
-"""FHIR resources built from HL7 v2 messages, as the package `fhir` judges them; times without inventions."""
+"""FHIR resources built from HL7 v2 messages, validated by the `fhir` package, and the precision of times."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ MAPS = ROOT / "translation_maps" / "documents" / "hl7"
 
 @pytest.mark.interop
 def test_observations_of_every_case_are_valid_by_the_definitions_of_r4() -> None:
-    one = load_document_map(MAPS / "oru-r01-to-observation.yaml")
-    translator = document_translator(one, gateway="gw", site="site")
-    made = [
+    document_map = load_document_map(MAPS / "oru-r01-to-observation.yaml")
+    translator = document_translator(document_map, gateway="gw", site="site")
+    resources = [
         written.document.data
-        for case, _ in one.cases
+        for case, _ in document_map.cases
         if case.refused is None
         for written in translator.forward(Document.of("hl7v2", as_bytes(case.given)))
         if written.document.type == "fhir"
     ]
-    assert len(made) >= 12
-    assert faults([data for data in made if data]) == [[]] * len(made)
+    assert len(resources) >= 12
+    assert faults([data for data in resources if data]) == [[]] * len(resources)
 
 
 @pytest.mark.interop
-def test_the_peer_sees_what_is_wrong() -> None:
-    wrong = KIND.write(["resourceType", "status", "colour"])(["Observation", "C", "red"])
-    found = [fault["location"] for fault in faults([wrong])[0]]
-    assert found == ["Observation.status", "Observation.code", "Observation.colour"]
+def test_peer_validator_detects_errors() -> None:
+    invalid = KIND.write(["resourceType", "status", "colour"])(["Observation", "C", "red"])
+    locations = [error["location"] for error in faults([invalid])[0]]
+    assert locations == ["Observation.status", "Observation.code", "Observation.colour"]
 
 
 @pytest.mark.parametrize(
@@ -50,11 +50,11 @@ def test_the_peer_sees_what_is_wrong() -> None:
         ("2026-01-31T08+01:00", "2026-01-31T08:00:00+01:00"),
     ],
 )
-def test_a_time_says_no_more_than_is_known(known: str, written: str) -> None:
+def test_time_is_written_with_no_more_precision_than_known(known: str, written: str) -> None:
     assert KIND.time_to(known) == written
 
 
-def test_a_resource_says_which_one_it_is() -> None:
+def test_resource_type_is_required() -> None:
     with pytest.raises(ValueError, match="found no resourceType"):
         KIND.write(["status"])
     assert KIND.write(["resourceType", "id", "status"])(["Observation", ABSENT, "final"]) == (
@@ -62,10 +62,10 @@ def test_a_resource_says_which_one_it_is() -> None:
     )
 
 
-def test_a_reference_leads_to_an_entry_beside_one_of_another_shape() -> None:
+def test_reference_resolves_despite_a_malformed_entry() -> None:
     patient = {"resourceType": "Patient", "id": "1", "gender": "female"}
     entries = [{"fullUrl": ["x"], "resource": {}}, {"fullUrl": "urn:uuid:1", "resource": patient}]
     result = {"resourceType": "Bundle", "entry": entries, "subject": {"reference": "urn:uuid:1"}}
     (node,) = KIND.nodes_of(json.dumps(result).encode(), "")
-    (found,) = KIND.nodes("subject.resolve().gender")(node)
-    assert KIND.value(found) == "female"
+    (gender,) = KIND.nodes("subject.resolve().gender")(node)
+    assert KIND.value(gender) == "female"

@@ -53,14 +53,14 @@ def outputs(map_: DocumentMap) -> Iterator[tuple[str, Document]]:
     for case, _ in map_.cases:
         if case.refused is None:
             patients.patient = Patient(**case.patient) if case.patient else None
-            given = kind.example(case.given) if isinstance(kind, BinaryKind) else as_bytes(case.given)
-            for written in translator.forward(Document.of(map_.read.type, given)):
+            source = kind.example(case.given) if isinstance(kind, BinaryKind) else as_bytes(case.given)
+            for written in translator.forward(Document.of(map_.read.type, source)):
                 yield f"case {case.name!r}", written.document
     for name, data in corpus(map_.read.type):
         try:
             several = translator.forward(Document.of(map_.read.type, data)) if translator.takes(data) else ()
         except ValueError:
-            continue  # The message is set aside, so nothing is written.
+            continue  # The message is dead-lettered, so nothing is written.
         yield from ((name, written.document) for written in several)
 
 
@@ -76,7 +76,9 @@ def test_hapi_accepts_what_the_maps_write(tmp_path: Path) -> None:
     for path in sorted(MAPS.glob("*/*.yaml")):
         map_ = load_document_map(path)
         if any(write.type == "fhir" for write in map_.write):
-            written = [(name, one.data or b"") for name, one in outputs(map_) if one.type == "fhir"]
+            written = [
+                (name, document.data or b"") for name, document in outputs(map_) if document.type == "fhir"
+            ]
             assert written, f"{path.stem} wrote nothing"
             origins |= {data: (path.stem, name) for name, data in written}
     assert {"adt-to-fhir", "oru-to-fhir", "orm-to-fhir", "study-to-fhir", "value-to-fhir"} <= {
@@ -87,8 +89,8 @@ def test_hapi_accepts_what_the_maps_write(tmp_path: Path) -> None:
         file.write_bytes(data)
 
     errors: dict[str, list[str]] = {}
-    for file, (stem, name), answer in zip(files, origins.values(), ask(tmp_path, files), strict=True):
-        for id_, text in sorted(answer.errors):
+    for file, (stem, name), verdict in zip(files, origins.values(), ask(tmp_path, files), strict=True):
+        for id_, text in sorted(verdict.errors):
             if any(re.fullmatch(pattern, text) for pattern in NOT_OURS):
                 continue
             kind = re.sub(r"urn:uuid:[-0-9a-f]+", "urn:uuid:…", f"{stem}: {id_}: {text}")

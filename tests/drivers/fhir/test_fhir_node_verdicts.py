@@ -1,4 +1,7 @@
-"""Verdicts beside `@medplum/core` and the package `fhir`: where they differ, a clause says who is right."""
+"""Validation results compared with `@medplum/core` and the `fhir` package.
+
+A clause of the standard explains each difference.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,7 @@ THEY_PASS_OVER: Mapping[str, Clauses] = {
         r"(context of|.* in) http://.*": "Profiling: it reads no profiles",
     },
 }
-"""Rules of ours that a peer does not look at."""
+"""Rules that we check and a peer does not."""
 
 THEY_ARE_WRONG: Mapping[str, Clauses] = {
     "core": {
@@ -66,23 +69,23 @@ THEY_ARE_WRONG: Mapping[str, Clauses] = {
         r"Missing property at .*\[x\]": "JSON: false is a value",
     },
 }
-"""Errors of a peer where there are none."""
+"""False errors that a peer reports."""
 
 
 def clause_of(clauses: Clauses, texts: Iterable[str]) -> str:
-    """Of all the texts; else what no clause explains."""
+    """Return the first text that no clause explains, or an empty string."""
     for text in texts:
         if not any(re.fullmatch(pattern, text) for pattern in clauses):
             return text
     return ""
 
 
-def left_over(peer: str, ours: Sequence[Finding], theirs: Sequence[str]) -> str:
-    """What nothing explains where only one of both finds errors."""
-    if bool(ours) == bool(theirs):
+def left_over(peer: str, our_errors: Sequence[Finding], peer_errors: Sequence[str]) -> str:
+    """Return an unexplained error if only one of the two validators reports errors."""
+    if bool(our_errors) == bool(peer_errors):
         return ""
-    return clause_of(THEY_PASS_OVER[peer], [one.rule for one in ours]) or clause_of(
-        THEY_ARE_WRONG[peer], theirs
+    return clause_of(THEY_PASS_OVER[peer], [finding.rule for finding in our_errors]) or clause_of(
+        THEY_ARE_WRONG[peer], peer_errors
     )
 
 
@@ -93,7 +96,9 @@ def test_each_difference_to_these_validators_has_a_clause(tmp_path: Path) -> Non
     if not US_CORE.is_file():
         pytest.skip("the official examples are not there")
     cases = {file.name: file.read_bytes() for file in verdict_cases.examples()}
-    cases |= {f"{one.example.name}, {one.act}": write_json(one.resource) for one in verdict_cases.planted()}
+    cases |= {
+        f"{case.example.name}, {case.act}": write_json(case.resource) for case in verdict_cases.planted()
+    }
     cases |= {name: json.dumps(resource).encode() for name, resource in verdict_cases.profiled()}
     unpack(US_CORE, tmp_path)
     done = subprocess.run(
@@ -106,12 +111,14 @@ def test_each_difference_to_these_validators_has_a_clause(tmp_path: Path) -> Non
     )
     validator = Validator(load_definitions([US_CORE]).definitions)
     different: dict[str, str] = {}
-    answers = done.stdout.splitlines()
-    for (name, data), line in zip(cases.items(), answers, strict=True):
-        ours = [one for one in validate_file(data, validator).findings if not one.is_warning]
-        for who, theirs in json.loads(line).items():
-            found = left_over(who, ours, theirs)
-            if found:
-                different[f"{who}: {name}"] = found
+    responses = done.stdout.splitlines()
+    for (name, data), line in zip(cases.items(), responses, strict=True):
+        our_errors = [
+            finding for finding in validate_file(data, validator).findings if not finding.is_warning
+        ]
+        for peer_name, peer_errors in json.loads(line).items():
+            unexplained = left_over(peer_name, our_errors, peer_errors)
+            if unexplained:
+                different[f"{peer_name}: {name}"] = unexplained
     assert different == {}
-    assert len(answers) > 800
+    assert len(responses) > 800

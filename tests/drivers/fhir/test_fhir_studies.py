@@ -1,4 +1,4 @@
-"""Objects of a DICOM study become one ImagingStudy that names them all."""
+"""The objects of a DICOM study become one ImagingStudy that lists them all."""
 
 from __future__ import annotations
 
@@ -45,22 +45,24 @@ def bundles() -> list[bytes]:
             "SeriesInstanceUID": f"1.2.3.{series}", "SOPInstanceUID": f"1.2.3.{series}.{number}",
             "SOPClassUID": "1.2.840.10008.5.1.4.1.1.2", "InstanceNumber": number,
         }  # fmt: skip
-        (one,) = translate.forward(Document.of("dicom", KIND.example(attributes)))
-        written.append(one.document.data or b"")
+        (output,) = translate.forward(Document.of("dicom", KIND.example(attributes)))
+        written.append(output.document.data or b"")
     return written
 
 
 def check(study: dict[str, Any]) -> None:
-    found = {
-        one["uid"].removeprefix("1.2.3."): sorted(str(each["number"]) for each in one["instance"])
-        for one in study["series"]
+    numbers = {
+        series["uid"].removeprefix("1.2.3."): sorted(
+            str(instance["number"]) for instance in series["instance"]
+        )
+        for series in study["series"]
     }
-    assert found == EXPECTED
-    assert [one["numberOfInstances"] for one in study["series"]] == [3, 1]
+    assert numbers == EXPECTED
+    assert [series["numberOfInstances"] for series in study["series"]] == [3, 1]
     assert (study["numberOfSeries"], study["numberOfInstances"]) == (2, 4)
-    assert [one["code"] for one in study["modality"]] == ["CT", "SR"]
+    assert [modality["code"] for modality in study["modality"]] == ["CT", "SR"]
     findings = validate(json.dumps(study).encode()).findings
-    assert [one for one in findings if not one.is_warning] == []
+    assert [finding for finding in findings if not finding.is_warning] == []
 
 
 @pytest.fixture(autouse=True)
@@ -70,55 +72,55 @@ def _brief_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery, "SETTLE_S", 0.02)
 
 
-async def arrived(one: DocumentDestination, documents: Iterable[bytes]) -> list[str | None]:
-    """As a queue does it: each until it has arrived."""
+async def arrived(client: DocumentDestination, documents: Iterable[bytes]) -> list[str | None]:
+    """Send each document until it is accepted or rejected, as a queue does."""
     waiting = deque(outgoing(data, number) for number, data in enumerate(documents))
-    said, unconfirmed = [], []
+    results, unconfirmed = [], []
     while waiting or unconfirmed:
-        document, answer = (waiting.popleft(), None) if waiting else unconfirmed.pop(0)
+        document, confirmation = (waiting.popleft(), None) if waiting else unconfirmed.pop(0)
         try:
-            said.append(await (one.send(document) if answer is None else answer))
+            results.append(await (client.send(document) if confirmation is None else confirmation))
         except ConfirmationFollows as later:
             unconfirmed.append((document, later.answer))
         except LinkError:
             waiting.appendleft(msgspec.structs.replace(document, may_be_repeated=True))
-    return said
+    return results
 
 
 @pytest.mark.parametrize("lost", [set(), {1}, {2}, {3}, {4}, {1, 3, 5}])
-def test_a_study_at_a_server_grows_also_if_answers_are_lost(lost: set[int]) -> None:
+def test_study_grows_even_if_responses_are_lost(lost: set[int]) -> None:
     async def work() -> None:
-        async with serving() as server, destination(server.port) as one:
+        async with serving() as server, destination(server.port) as client:
             server.cut_after = lost
-            assert await arrived(one, [*bundles(), bundles()[0]]) == [None] * 5
+            assert await arrived(client, [*bundles(), bundles()[0]]) == [None] * 5
             (study,) = server.of("ImagingStudy")
             check(study)
-            assert study["meta"]["versionId"] == "2"  # one object, and then all others together
+            assert study["meta"]["versionId"] == "2"  # the first object, then all others together
 
     asyncio.run(work())
 
 
-def test_one_object_that_is_refused_holds_up_no_other() -> None:
-    def refuse(asked: Asked) -> Said | None:
-        return Said(422, outcome("invalid")) if b"1.2.3.1.2" in asked.body else None
+def test_rejected_object_does_not_block_the_others() -> None:
+    def refuse(request: Asked) -> Said | None:
+        return Said(422, outcome("invalid")) if b"1.2.3.1.2" in request.body else None
 
     async def work() -> None:
-        async with serving(refuse) as server, destination(server.port) as one:
-            said = await arrived(one, bundles())
-            assert sorted(map(bool, said)) == [False] * 3 + [True]
+        async with serving(refuse) as server, destination(server.port) as client:
+            results = await arrived(client, bundles())
+            assert sorted(map(bool, results)) == [False] * 3 + [True]
             (study,) = server.of("ImagingStudy")
-            instances = {each["uid"] for series in study["series"] for each in series["instance"]}
+            instances = {instance["uid"] for series in study["series"] for instance in series["instance"]}
             assert instances == {"1.2.3.1.1", "1.2.3.1.3", "1.2.3.2.0"}
 
     asyncio.run(work())
 
 
-def test_objects_that_overtake_each_other_are_all_there() -> None:
-    """Each connection adds to the version that it has seen."""
+def test_concurrent_objects_all_reach_the_study() -> None:
+    """Each connection adds to the version that it last read."""
 
     async def work() -> None:
-        async with serving() as server, destination(server.port, connections=4) as one:
-            sent = [arrived(one, [data]) for data in bundles()]
+        async with serving() as server, destination(server.port, connections=4) as client:
+            sent = [arrived(client, [data]) for data in bundles()]
             assert await asyncio.gather(*sent) == [[None]] * 4
             (study,) = server.of("ImagingStudy")
             assert study["numberOfInstances"] == 4
@@ -126,14 +128,14 @@ def test_objects_that_overtake_each_other_are_all_there() -> None:
     asyncio.run(work())
 
 
-def test_what_a_server_knows_better_stays() -> None:
+def test_values_set_by_the_server_are_preserved() -> None:
     async def work() -> None:
-        async with serving() as server, destination(server.port) as one:
+        async with serving() as server, destination(server.port) as client:
             first, second, *_ = bundles()
-            assert await arrived(one, [first]) == [None]
+            assert await arrived(client, [first]) == [None]
             (study,) = server.of("ImagingStudy")
             study |= {"description": "Head", "numberOfInstances": 90}
-            assert await arrived(one, [second]) == [None]
+            assert await arrived(client, [second]) == [None]
             (study,) = server.of("ImagingStudy")
             assert (study["description"], study["numberOfInstances"]) == ("Head", 90)
             assert len(study["series"][0]["instance"]) == 2
@@ -141,31 +143,31 @@ def test_what_a_server_knows_better_stays() -> None:
     asyncio.run(work())
 
 
-def test_a_study_that_is_there_twice_holds_nothing_up() -> None:
-    """Servers that ignore conditions say 200 or 201 as they like."""
+def test_duplicate_study_does_not_block_the_queue() -> None:
+    """Servers that ignore conditions may respond with either 200 or 201."""
 
     async def work() -> None:
-        async with serving() as server, destination(server.port) as one:
+        async with serving() as server, destination(server.port) as client:
             first, second, *_ = bundles()
-            assert await arrived(one, [first]) == [None]
+            assert await arrived(client, [first]) == [None]
             (study,) = server.of("ImagingStudy")
             server.resources["ImagingStudy/twin"] = {**study, "id": "twin"}
-            server.instead = lambda asked: Said(200, {"resourceType": "Bundle"}) if asked.body else None
-            (refusal,) = await arrived(one, [second])
-            assert "several resources" in (refusal or "")
+            server.instead = lambda request: Said(200, {"resourceType": "Bundle"}) if request.body else None
+            (rejection,) = await arrived(client, [second])
+            assert "several resources" in (rejection or "")
 
     asyncio.run(work())
 
 
-def test_the_gateways_own_server_shows_the_same(tmp_path: Path) -> None:
+def test_built_in_server_builds_the_same_study(tmp_path: Path) -> None:
     async def work() -> list[str | None]:
-        one = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        assert isinstance(one, KeepingDestination)
-        one.store_in(tmp_path)
+        client = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
+        assert isinstance(client, KeepingDestination)
+        client.store_in(tmp_path)
         try:
-            return await arrived(one, [*bundles(), bundles()[0]])
+            return await arrived(client, [*bundles(), bundles()[0]])
         finally:
-            one.close()
+            client.close()
 
     assert asyncio.run(work()) == [None] * 5
     store = ResourceStore(tmp_path / "fhir")
@@ -179,16 +181,16 @@ def test_an_object_never_joins_the_study_of_another_patient(tmp_path: Path) -> N
     documents = [first, second.replace(b"4711", b"815"), third]
 
     server = Server()
-    assert [server.send(one) for one in documents] == [[None], [OTHER_PATIENT], [None]]
+    assert [server.send(document) for document in documents] == [[None], [OTHER_PATIENT], [None]]
     assert server.of("ImagingStudy")[0]["numberOfInstances"] == 2
 
     async def work() -> None:
-        own = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        assert isinstance(own, KeepingDestination)
-        own.store_in(tmp_path)
+        built_in = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
+        assert isinstance(built_in, KeepingDestination)
+        built_in.store_in(tmp_path)
         try:
-            assert await arrived(own, documents) == [None, OTHER_PATIENT, None]
+            assert await arrived(built_in, documents) == [None, OTHER_PATIENT, None]
         finally:
-            own.close()
+            built_in.close()
 
     asyncio.run(work())

@@ -1,4 +1,4 @@
-"""Many objects of one study: how often it is written, and what becomes of them if that fails."""
+"""Batching the objects of one study: how often the study is written, and what happens if a write fails."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PATIENT = {"resourceType": "Patient", "identifier": [{"system": "urn:mrn", "valu
 
 
 def bundle(number: int, study: str = "1.2.3", **more: object) -> bytes:
-    """As the map `study-to-fhir` writes it of one object."""
+    """Return a bundle like the one that the `study-to-fhir` map writes for one object."""
     link = f"urn:uuid:{number:08}-0000-4000-8000-000000000000"
     resource = {
         "resourceType": "ImagingStudy", "status": "available", "subject": {"reference": link},
@@ -35,12 +35,12 @@ def bundle(number: int, study: str = "1.2.3", **more: object) -> bytes:
 
 
 class Server:
-    """Takes longer the larger the study is."""
+    """A server whose response time grows with the size of the study."""
 
     def __init__(self) -> None:
         self.objects: set[str] = set()
         self.wrong: set[str] = set()
-        self.written = 0  # objects of all that was written
+        self.written = 0  # total of the study's size over all writes
         self.is_down = False
         self.got: list[int] = []
 
@@ -49,12 +49,12 @@ class Server:
         if self.is_down:
             raise LinkError("it is down")
         study = json.loads(data)["entry"][1]["resource"]
-        found = {one["uid"] for series in study["series"] for one in series["instance"]}
-        assert len(found) == len(documents)
-        self.got.append(len(found))
-        if found & self.wrong:
+        uids = {instance["uid"] for series in study["series"] for instance in series["instance"]}
+        assert len(uids) == len(documents)
+        self.got.append(len(uids))
+        if uids & self.wrong:
             return "it is wrong"
-        self.objects |= found
+        self.objects |= uids
         self.written += len(self.objects)
         return None
 
@@ -64,29 +64,29 @@ async def at_once(work: Callable[[], bytes]) -> bytes:
 
 
 async def answer_of(gathering: StudyBatcher, data: bytes, name: str) -> Awaitable[str | None] | str | None:
-    found = study_bundle(data)
-    assert found is not None
+    parsed = study_bundle(data)
+    assert parsed is not None
     try:
-        return await gathering.send(found, data, name)
+        return await gathering.send(parsed, data, name)
     except ConfirmationFollows as later:
         return later.answer
 
 
-async def settled(answers: Sequence[object]) -> list[object]:
-    return [await one if isinstance(one, asyncio.Future) else one for one in answers]
+async def settled(results: Sequence[object]) -> list[object]:
+    return [await result if isinstance(result, asyncio.Future) else result for result in results]
 
 
 def written_for(count: int, *, every_s: float) -> int:
-    """Objects in all that is written for a study of so many."""
+    """Return the total number of objects written for a study of `count` objects."""
 
     async def main() -> int:
         server = Server()
         gathering = StudyBatcher(server.write, at_once)
-        answers = []
+        results = []
         for number in range(count):
-            answers.append(await answer_of(gathering, bundle(number), str(number)))
+            results.append(await answer_of(gathering, bundle(number), str(number)))
             await asyncio.sleep(every_s)
-        assert await settled(answers) == [None] * count
+        assert await settled(results) == [None] * count
         assert len(server.objects) == count
         gathering.close()
         return server.written
@@ -96,13 +96,13 @@ def written_for(count: int, *, every_s: float) -> int:
 
 @pytest.mark.long
 @pytest.mark.parametrize("every_s", [0.0, 0.01, 0.1])
-def test_the_work_for_a_study_grows_with_its_size_and_not_with_the_square(every_s: float) -> None:
+def test_work_for_a_study_is_not_quadratic(every_s: float) -> None:
     small, large = (written_for(count, every_s=every_s) for count in (500, 2000))
-    assert small < 500 * 500 / 10  # one by one it would be half of the square
+    assert small < 500 * 500 / 10  # writing one by one would cost half the square
     assert large < small * 8
 
 
-def test_an_object_that_comes_alone_does_not_wait() -> None:
+def test_single_object_is_sent_without_delay() -> None:
     async def main() -> None:
         server = Server()
         gathering = StudyBatcher(server.write, at_once)
@@ -115,40 +115,41 @@ def test_an_object_that_comes_alone_does_not_wait() -> None:
     run(main())
 
 
-def test_while_the_server_is_down_all_are_sent_again() -> None:
+def test_all_objects_are_retried_when_the_server_is_down() -> None:
     async def main() -> None:
         server = Server()
         gathering = StudyBatcher(server.write, at_once)
-        answers = [await answer_of(gathering, bundle(number), str(number)) for number in range(5)]
+        results = [await answer_of(gathering, bundle(number), str(number)) for number in range(5)]
         server.is_down = True
-        for one in answers[1:]:
+        for result in results[1:]:
             with pytest.raises(LinkError, match="down"):
-                await one
+                await result
         await asyncio.sleep(0)
-        with pytest.raises(LinkError, match="down"):  # it is tried at once, and the queue says why it waits
+        # it is tried at once, so that the queue reports why it waits
+        with pytest.raises(LinkError, match="down"):
             await answer_of(gathering, bundle(1), "1")
         server.is_down = False
-        again = [await answer_of(gathering, bundle(number), str(number)) for number in range(1, 5)]
-        assert await settled(again) == [None] * 4
+        retried = [await answer_of(gathering, bundle(number), str(number)) for number in range(1, 5)]
+        assert await settled(retried) == [None] * 4
         assert len(server.objects) == 5
 
     run(main())
 
 
-def test_one_that_is_wrong_is_found_among_many() -> None:
+def test_invalid_object_is_isolated_in_a_batch() -> None:
     async def main() -> None:
         server = Server()
         server.wrong = {"1.2.3.1.37"}
         gathering = StudyBatcher(server.write, at_once)
-        answers = [await answer_of(gathering, bundle(number), str(number)) for number in range(100)]
-        found = await settled(answers)
-        assert [number for number, refusal in enumerate(found) if refusal] == [37]
+        results = [await answer_of(gathering, bundle(number), str(number)) for number in range(100)]
+        outcomes = await settled(results)
+        assert [number for number, rejection in enumerate(outcomes) if rejection] == [37]
         assert len(server.got) < 20
 
     run(main())
 
 
-def test_what_closes_leaves_nobody_waiting() -> None:
+def test_close_fails_pending_objects() -> None:
     async def main() -> None:
         gathering = StudyBatcher(Server().write, at_once)
         _, second = [await answer_of(gathering, bundle(number), str(number)) for number in range(2)]
@@ -159,15 +160,15 @@ def test_what_closes_leaves_nobody_waiting() -> None:
     run(main())
 
 
-def test_only_bundles_that_differ_in_their_objects_go_together() -> None:
+def test_only_bundles_that_differ_in_their_objects_are_batched() -> None:
     first, second = study_bundle(bundle(1)), study_bundle(bundle(2, modality=[{"code": "CT"}]))
     assert first is not None
     assert second is not None
     assert first.key == second.key
     for other in (bundle(2, "1.2.4"), bundle(2, description="Head"), bundle(2).replace(b"4711", b"4712")):
-        found = study_bundle(other)
-        assert found is not None
-        assert found.key != first.key
+        parsed = study_bundle(other)
+        assert parsed is not None
+        assert parsed.key != first.key
     for other in (
         b"{",
         b'{"resourceType": "ImagingStudy"}',

@@ -34,8 +34,8 @@ DATA_TYPES = {
     **dict.fromkeys(("ED[Attachment]", "RP[Attachment]"), "Value"),
 }  # fmt: skip
 
-PARTS = {  # data types that a shape reads where they stand
-    **{f"{one}[CodeableConcept]": {"CodeableConcept": "CWE"} for one in ("CE", "CNE", "IS", "ID")},
+PARTS = {  # data types that a shape reads inline
+    **{f"{type_name}[CodeableConcept]": {"CodeableConcept": "CWE"} for type_name in ("CE", "CNE", "IS", "ID")},
     "ID[Coding]": {"Coding": "CWE"}, "FN[HumanName]": {"HumanName": "XPN.1"},
     "SAD[Address]": {"Address": "XAD.1"}, "CWE[Quantity]": {"Unit": "OBX-6"},
     "DLN[Identifier]": {"Patient": "PID-20"},
@@ -74,25 +74,31 @@ def ours() -> Any:
 
 
 def left_out() -> dict[str, set[str]]:
-    """Table → fields, single elements of them (`PV1-45>status`), codes, or `*`."""
-    found: dict[str, set[str]] = {}
+    """Map each table to its unmapped fields, single elements (`PV1-45>status`), codes, or `*`."""
+    unmapped: dict[str, set[str]] = {}
     with (MAPS / "not-mapped.tsv").open() as file:
         for row in csv.DictReader(file, delimiter="\t"):
             assert row["why"], row
-            found.setdefault(row["table"], set()).update(row["fields"].split())
-    return found
+            unmapped.setdefault(row["table"], set()).update(row["fields"].split())
+    return unmapped
 
 
 def missing(published: list[Row], shapes: dict[str, str]) -> set[str]:
-    """As `left_out` has them: a field of which nothing is covered, else the elements that are not.
+    """Return the uncovered rows in the form of `left_out`: a whole field, or its uncovered elements.
 
-    `shapes`: name → where it has the data type.
+    `shapes` maps each shape's name to the position of the data type in it.
     """
-    written = {here: writes(ours().shapes, shape) for shape, here in shapes.items()}
-    covered = {row for row in published if any(is_covered(row, one, here) for here, one in written.items())}
-    known = {row.at for row in covered}
+    written = {position: writes(ours().shapes, shape) for shape, position in shapes.items()}
+    covered = {
+        row
+        for row in published
+        if any(is_covered(row, elements, position) for position, elements in written.items())
+    }
+    covered_fields = {row.at for row in covered}
     return {
-        f"{row.at}>{row.path[0]}" if row.at in known else row.at for row in published if row not in covered
+        f"{row.at}>{row.path[0]}" if row.at in covered_fields else row.at
+        for row in published
+        if row not in covered
     }
 
 
@@ -111,11 +117,15 @@ def test_a_row_is_covered_or_listed(folder: str, table: str, shapes: dict[str, s
 
 
 def test_every_table_of_the_messages_is_covered_or_listed() -> None:
-    """Those of segments, and all of data types and codes to which they lead."""
+    """This includes the segment tables and all data type and code tables that they refer to."""
     left = {table for table, fields in left_out().items() if fields == {"*"}}
     segments = tables_of("ADT_*") | tables_of("ORU_R01") | tables_of("ORM_O01")
     types, codes = used(SEGMENTS)
-    values = {one for one in types if all(row.element[:1] == "$" for row in rows("datatypes", one))}
+    values = {
+        type_name
+        for type_name in types
+        if all(row.element[:1] == "$" for row in rows("datatypes", type_name))
+    }
     assert len(types) > 50
     assert left >= segments - SEGMENTS.keys()
     assert left >= types - values - DATA_TYPES.keys() - PARTS.keys()
@@ -124,13 +134,20 @@ def test_every_table_of_the_messages_is_covered_or_listed() -> None:
 
 
 @pytest.mark.parametrize(("table", "published"), CODES.items())
-def test_codes_become_what_the_table_says(table: str, published: str) -> None:
-    theirs = {
+def test_codes_match_the_published_table(table: str, published: str) -> None:
+    expected = {
         row[0].strip(): row[6] for row in table_of(PUBLISHED / "codesystems" / f"{published}.csv") if row
     }
-    made = {code: one["code"] if isinstance(one, dict) else one for code, one in ours().tables[table].items()}
-    made = {code: str(one).lower() if isinstance(one, bool) else one for code, one in made.items()}
+    mapped = {
+        code: target["code"] if isinstance(target, dict) else target
+        for code, target in ours().tables[table].items()
+    }
+    mapped = {
+        code: str(target).lower() if isinstance(target, bool) else target for code, target in mapped.items()
+    }
     other = {
-        code for code in theirs.keys() | made.keys() if code and made.get(code, "") != theirs.get(code, "")
+        code
+        for code in expected.keys() | mapped.keys()
+        if code and mapped.get(code, "") != expected.get(code, "")
     }
     assert other == left_out().get(published, set())

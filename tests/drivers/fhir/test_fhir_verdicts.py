@@ -1,4 +1,7 @@
-"""Verdicts beside the engine of the official validator (HAPI FHIR, offline): differences have a reason."""
+"""Validation results compared with the official validator's engine (HAPI FHIR, offline).
+
+Each difference has a reason.
+"""
 
 from __future__ import annotations
 
@@ -50,24 +53,25 @@ THEIRS_ONLY: Mapping[str, str] = {
 
 
 def is_ours_only(finding: Finding) -> bool:
-    """Errors that the official engine passes over.
+    """Return whether the official engine is known to miss this error.
 
-    Data Types, string: one of blanks only "would be treated as an invalid element value". Reference: the
-    address says the type, but that engine only looks at references that it can follow. JSON: "an array cannot
-    be empty". Coding: the system defines the code; of Encounter.class that engine asks the value set only.
+    Data Types, string: a string of only whitespace "would be treated as an invalid element value". Reference:
+    the URL gives the type, but that engine only checks references that it can resolve. JSON: "an array cannot
+    be empty". Coding: the system defines the code, but for Encounter.class that engine only checks the value
+    set.
     """
     is_blank = re.fullmatch(r"'\s*'", finding.found) is not None
     is_other = finding.found == "an empty list" or finding.place == "Encounter.class.code"
     return is_blank or is_other or finding.found.startswith("a reference to ")
 
 
-def difference(ours: Iterable[Finding], theirs: Iterable[tuple[str, str]]) -> str:
-    """What is left over where one of both finds errors alone."""
-    ours, theirs = list(ours), list(theirs)
-    if bool(ours) == bool(theirs):
+def difference(our_errors: Iterable[Finding], peer_errors: Iterable[tuple[str, str]]) -> str:
+    """Return an unexplained error if only one of the two validators reports errors."""
+    our_errors, peer_errors = list(our_errors), list(peer_errors)
+    if bool(our_errors) == bool(peer_errors):
         return ""
-    unexplained = [one for one in ours if not is_ours_only(one)] or [
-        one for one in theirs if one[0] not in THEIRS_ONLY
+    unexplained = [finding for finding in our_errors if not is_ours_only(finding)] or [
+        error for error in peer_errors if error[0] not in THEIRS_ONLY
     ]
     return str(unexplained[0]) if unexplained else ""
 
@@ -85,44 +89,46 @@ def test_the_official_engine_gives_the_same_verdicts(tmp_path: Path) -> None:
         written = tmp_path / f"{number}.json"
         written.write_bytes(write_json(one.resource))
         planted[written] = (one.example, one.act)
-    profiled: dict[Path, tuple[str, bool]] = {}  # name, and whether it follows its profile
+    profiled: dict[Path, tuple[str, bool]] = {}  # name, and whether it conforms to its profile
     us_core = [(name, name in GOOD, resource) for name, resource in verdict_cases.profiled()]
     for number, (name, is_right, resource) in enumerate([*us_core, *slices.CASES]):
         written = tmp_path / f"profiled{number}.json"
         written.write_text(json.dumps(resource))
         profiled[written] = (name, is_right)
-    own = tmp_path / "own"
-    own.mkdir()
+    custom = tmp_path / "own"
+    custom.mkdir()
     for one in slices.PROFILES:
-        (own / f"StructureDefinition-{one['id']}.json").write_text(json.dumps(one))
+        (custom / f"StructureDefinition-{one['id']}.json").write_text(json.dumps(one))
 
     examples = verdict_cases.examples()
-    files = [*planted, *profiled, *examples]  # the first warm its compiler up
-    theirs = dict(zip(files, ask(tmp_path, files, own), strict=True))
-    validator = Validator(load_definitions([US_CORE, own]).definitions)
+    files = [*planted, *profiled, *examples]  # the first files warm up the JIT compiler
+    verdicts = dict(zip(files, ask(tmp_path, files, custom), strict=True))
+    validator = Validator(load_definitions([US_CORE, custom]).definitions)
 
     def find(file: Path) -> list[Finding]:
         findings = validate_file(file.read_bytes(), validator).findings
-        return [one for one in findings if not one.is_warning]
+        return [finding for finding in findings if not finding.is_warning]
 
-    ours = {file: find(file) for file in files}
+    our_errors = {file: find(file) for file in files}
     left_over = {
-        file.name: found for file in examples if (found := difference(ours[file], theirs[file].errors))
+        file.name: unexplained
+        for file in examples
+        if (unexplained := difference(our_errors[file], verdicts[file].errors))
     }
     for file, (example, act) in planted.items():
-        if ours[example]:
-            continue  # a fault more says nothing
-        found = difference(ours[file], theirs[file].errors - theirs[example].errors)
-        if found:
-            left_over[f"{example.name}, {act}"] = found
+        if our_errors[example]:
+            continue  # the example is already invalid, so another error proves nothing
+        unexplained = difference(our_errors[file], verdicts[file].errors - verdicts[example].errors)
+        if unexplained:
+            left_over[f"{example.name}, {act}"] = unexplained
     for file, (name, is_right) in profiled.items():
-        found = difference(ours[file], theirs[file].errors)
-        if found or bool(ours[file]) is is_right:
-            left_over[name] = found
+        unexplained = difference(our_errors[file], verdicts[file].errors)
+        if unexplained or bool(our_errors[file]) is is_right:
+            left_over[name] = unexplained
     assert left_over == {}
 
     started = time.process_time()
     for file in examples:
         find(file)
     spent_ms = (time.process_time() - started) * 1000
-    assert spent_ms <= CPU_SHARE_MAX * sum(theirs[file].cpu_ms for file in examples)
+    assert spent_ms <= CPU_SHARE_MAX * sum(verdicts[file].cpu_ms for file in examples)

@@ -1,10 +1,10 @@
-"""Packages as folders."""
+"""Unpack FHIR packages into folders."""
 
 import shutil
 import tarfile
 
 
 def unpack(package, folder):
-    """Python 3.11.2, as Debian has it, knows no filters yet."""
+    """Unpack an archive, with the `data` filter if available (Debian's Python 3.11.2 lacks it)."""
     options = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}
     shutil.unpack_archive(package, folder, **options)

@@ -1,4 +1,4 @@
-"""HL7's published maps from v2 to FHIR beside our own: which rows the shapes of our maps cover."""
+"""Compare HL7's published v2-to-FHIR maps with ours, to find which rows our shapes cover."""
 
 from __future__ import annotations
 
@@ -22,35 +22,39 @@ class Row(NamedTuple):
     table: str
     at: str  # PID-3, CX.4
     element: str
-    is_fixed: bool  # a text that is always the same
-    data_type: str = ""  # the table of its data type, and that of its codes
+    is_fixed: bool  # the value is a constant
+    data_type: str = ""  # names of its data type table and its code table
     codes: str = ""
 
     @property
     def path(self) -> tuple[str, ...]:
-        """The element step by step, without the numbers of items and what is behind a reference."""
+        """The steps of the element's path, without list indexes or anything after a reference."""
         steps = re.sub(r"\[[^\].]*\]?|=.*", "", self.element).partition("(")[0].strip().split(".")
-        return tuple(one for one in steps if one and one != "Quantity")  # the type itself
+        return tuple(part for part in steps if part and part != "Quantity")  # the type itself
 
 
 def table(path: Path) -> list[list[str]]:
-    """Its rows without the two of the head."""
+    """Return the rows of a CSV file without its two header rows."""
     return list(csv.reader(path.read_text("utf-8-sig").splitlines(keepends=True)))[2:]
 
 
 def rows(folder: str, name: str) -> Iterator[Row]:
-    """Those of the table `PID[Patient]`, whatever stands behind its name in that of its file."""
-    (path,) = [one for one in (PUBLISHED / folder).glob("*.csv") if one.name.startswith(name)]
+    """Yield the rows of a table such as `PID[Patient]`, ignoring any suffix of its file name."""
+    (path,) = [file for file in (PUBLISHED / folder).glob("*.csv") if file.name.startswith(name)]
     for row in table(path):
-        cells = [one.strip() for one in [*row, *[""] * 17][:17]]
+        cells = [cell.strip() for cell in [*row, *[""] * 17][:17]]
         if cells[1] and cells[9]:
             yield Row(name, cells[1], cells[9], cells[16].startswith('"'), cells[14], cells[15])
 
 
 def names(folder: str) -> dict[str, str]:
-    """Of all tables there, by how the others write them: `CWE[Code]` is CWE[code]."""
-    found = [one.name.partition("_-_")[0].removesuffix(".csv") for one in (PUBLISHED / folder).glob("*.csv")]
-    return {_plain(one): one for one in found}
+    """Return the table names in `folder`, keyed by normalised name: other tables write `CWE[Code]` for
+    CWE[code].
+    """
+    table_names = [
+        file.name.partition("_-_")[0].removesuffix(".csv") for file in (PUBLISHED / folder).glob("*.csv")
+    ]
+    return {_plain(table_name): table_name for table_name in table_names}
 
 
 def _plain(name: str) -> str:
@@ -58,81 +62,83 @@ def _plain(name: str) -> str:
 
 
 def used(segments: Iterable[str]) -> tuple[set[str], set[str]]:
-    """Tables of data types and of codes that those of these segments lead to."""
+    """Return the data type and code tables that these segment tables refer to, directly or indirectly."""
     types, codes = names("datatypes"), names("codesystems")
-    waiting = [("segments", one) for one in segments]
-    found: set[str] = set()
+    waiting = [("segments", segment) for segment in segments]
+    type_tables: set[str] = set()
     found_codes: set[str] = set()
     while waiting:
         for row in rows(*waiting.pop()):
             found_codes |= {codes[key] for key in [_plain(row.codes)] if key in codes}
             name = types.get(_plain(row.data_type), "")
-            if name and name not in found:
-                found.add(name)
+            if name and name not in type_tables:
+                type_tables.add(name)
                 waiting.append(("datatypes", name))
-    return found, found_codes
+    return type_tables, found_codes
 
 
 def tables_of(messages: str) -> set[str]:
-    """The tables of segments that these messages use."""
-    found = set()
+    """Return the segment tables that these messages use."""
+    tables = set()
     for path in (PUBLISHED / "messages").glob(f"{messages}.csv"):
         for row in table(path):
-            found |= {row[10].strip()} if len(row) > 10 else set()
-    return found - {""}
+            tables |= {row[10].strip()} if len(row) > 10 else set()
+    return tables - {""}
 
 
 def writes(shapes: Mapping[str, Any], name: str) -> set[tuple[str, tuple[str, ...]]]:
-    """(place, element) of everything that a shape writes, through all shapes that it uses."""
+    """Return (field, element) for everything that a shape writes, including through nested shapes."""
     return set(_writes(shapes, shapes[name], (), "", (name,)))
 
 
 def _writes(
-    shapes: Mapping[str, Any], body: Any, element: tuple[str, ...], here: str, within: tuple[str, ...]
+    shapes: Mapping[str, Any], body: Any, element: tuple[str, ...], position: str, within: tuple[str, ...]
 ) -> Iterator[tuple[str, tuple[str, ...]]]:
     if isinstance(body, str):
         for placeholder in _PLACEHOLDER.findall(body):
-            yield from _reads(shapes, placeholder, element, here, within)
+            yield from _reads(shapes, placeholder, element, position, within)
     elif isinstance(body, list):
-        for one in body:
-            yield from _writes(shapes, one, element, here, within)
+        for item in body:
+            yield from _writes(shapes, item, element, position, within)
     elif isinstance(body, dict):
-        for key, one in body.items():
-            if key == "$include" and isinstance(one, str) and one in shapes:
-                yield from _writes(shapes, shapes[one], element, here, within)
+        for key, item in body.items():
+            if key == "$include" and isinstance(item, str) and item in shapes:
+                yield from _writes(shapes, shapes[item], element, position, within)
             elif key in {"$when", "$with"}:
-                for place in [one] if isinstance(one, str) else one:
-                    yield from _reads(shapes, place, element, here, within)
+                for field in [item] if isinstance(item, str) else item:
+                    yield from _reads(shapes, field, element, position, within)
             else:
                 inner = element if key.startswith("$") else (*element, key.removeprefix("_"))
-                yield from _writes(shapes, one, inner, here, within)
+                yield from _writes(shapes, item, inner, position, within)
 
 
 def _reads(
-    shapes: Mapping[str, Any], text: str, element: tuple[str, ...], here: str, within: tuple[str, ...]
+    shapes: Mapping[str, Any], text: str, element: tuple[str, ...], position: str, within: tuple[str, ...]
 ) -> Iterator[tuple[str, tuple[str, ...]]]:
-    place, *steps = [one.strip() for one in text.split("|")]
-    place = place.removesuffix("?")
-    at = here if here and _OF_PIECE.match(place) else place
+    field, *steps = [part.strip() for part in text.split("|")]
+    field = field.removesuffix("?")
+    at = position if position and _OF_PIECE.match(field) else field
     if at not in {"", "."}:
         yield at, element
     if steps and steps[0] in shapes and steps[0] not in within:
-        inner = here if place == "." else at if "-" in at else ""
+        inner = position if field == "." else at if "-" in at else ""
         yield from _writes(shapes, shapes[steps[0]], element, inner, (*within, steps[0]))
 
 
-def is_covered(row: Row, written: set[tuple[str, tuple[str, ...]]], here: str = "") -> bool:
-    """Whether the shape makes this element of this field, or component.
+def is_covered(row: Row, written: set[tuple[str, tuple[str, ...]]], position: str = "") -> bool:
+    """Return whether the shape maps this field or component to this element.
 
-    Elements inside of data types are for the tables of those, and a fixed text belongs to what it stands in.
-    `here`: where the shape has the data type, such as OBR-15.
+    Elements inside data types belong to those types' tables, and a constant belongs to its enclosing element.
+    `position` is the position of the data type in the shape, such as OBR-15.
     """
     path = row.path
-    here_at = _FIRST.sub(f"{here}.", row.at) if here else row.at
-    at = [element for place, element in written if re.match(rf"{re.escape(here_at)}(?![0-9])", place)]
-    if here_at == f"{here}.1":  # of a field without components
-        at += [element for place, element in written if place == here]
-    if path[:1] in {("$this",), ("$value",)} or (here and row.is_fixed):
+    here_at = _FIRST.sub(f"{position}.", row.at) if position else row.at
+    at = [element for field, element in written if re.match(rf"{re.escape(here_at)}(?![0-9])", field)]
+    if here_at == f"{position}.1":  # a field without components
+        at += [element for field, element in written if field == position]
+    if path[:1] in {("$this",), ("$value",)} or (position and row.is_fixed):
         return bool(at)
-    wanted = path[:1] if row.is_fixed or path[0] in {"extension", "identifier"} else path[:2]
-    return any(wanted == one[start : start + len(wanted)] for one in at for start in range(len(one)))
+    expected = path[:1] if row.is_fixed or path[0] in {"extension", "identifier"} else path[:2]
+    return any(
+        expected == steps[start : start + len(expected)] for steps in at for start in range(len(steps))
+    )

@@ -1,4 +1,6 @@
-"""What verdicts are compared on: official examples, copies with a fault, and resources for profiles."""
+"""Inputs for comparing validators: official examples, copies with an injected error, and resources for
+profiles.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +15,11 @@ from tests.drivers.fhir.hapi_peer.us_core import FAULTS, GOOD, with_fault
 
 MEDICAL = Path(__file__).parents[4] / "shared" / "medical" / "fhir"
 US_CORE = MEDICAL / "packages" / "hl7.fhir.us.core-3.1.0.tgz"
-BYTES_MAX = 60_000  # of an example in which a fault is planted
+BYTES_MAX = 60_000  # largest example into which an error is injected
 
 
 class Planted(NamedTuple):
-    """A copy of an example with a fault."""
+    """A copy of an example with an injected error."""
 
     example: Path
     act: str
@@ -35,7 +37,7 @@ def planted() -> Iterator[Planted]:
 
 
 def profiled() -> Iterator[tuple[str, Any]]:
-    """Good ones, then each with one fault: its name and place."""
+    """Yield (name, resource) for the valid resources, then for copies with one error each."""
     yield from GOOD.items()
-    for name, place, value in FAULTS:
-        yield f"{name}: {place}", with_fault(name, place, value)
+    for name, path, value in FAULTS:
+        yield f"{name}: {path}", with_fault(name, path, value)

@@ -1,4 +1,4 @@
-"""Our master's application layer: what it sends, when, and what it makes of answers."""
+"""The master's application layer: what it sends, when, and how it handles responses."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ LATCH = crob(3, Operation.LATCH_ON)
 
 
 class Setup:
-    """An outstation at a desk: every answer by hand, every request in words."""
+    """A master session with scripted responses, whose requests are returned as text."""
 
     def __init__(self, **settings: Any) -> None:
         self.session = MasterSession(MasterSettings(**{"response_s": 5, **settings}))
@@ -41,8 +41,8 @@ class Setup:
         self.events: list[Event] = []
         self.session.connected(0)
 
-    def ask(self, request: Request, token: object, **how: bool) -> list[str]:
-        self.session.ask(request, token=token, **how)
+    def ask(self, request: Request, token: object, **options: bool) -> list[str]:
+        self.session.ask(request, token=token, **options)
         return self.hear()
 
     def hear(self) -> list[str]:
@@ -69,16 +69,16 @@ class Setup:
         return self.hear()
 
     def wait(self, seconds: float) -> list[str]:
-        until, said = self.now + int(seconds * S), []
+        until, sent = self.now + int(seconds * S), []
         while True:
             due_ns = self.session.deadline_ns()
             if due_ns is None or due_ns > until:
                 break
             self.now = max(self.now, due_ns)
             self.events += self.session.on_deadline(self.now)
-            said += self.hear()
+            sent += self.hear()
         self.now = until
-        return said
+        return sent
 
     def told(self) -> list[Event]:
         events, self.events = self.events, []
@@ -88,16 +88,16 @@ class Setup:
 # --- requests ----------------------------------------------------------------------------------------------
 
 
-def test_one_request_at_a_time_each_with_the_next_number() -> None:
+def test_requests_are_sent_one_at_a_time_with_consecutive_numbers() -> None:
     setup = Setup()
     assert setup.ask(requests.integrity(), "a") == ["READ 0: class 1 | class 2 | class 3 | class 0"]
     assert setup.ask(requests.measure_delay(), "b") == []
     assert setup.ask(requests.disable_unsolicited(1), "c", urgent=True) == []
     assert setup.say(0, EVENT, confirm=True) == ["CONFIRM 0", "DISABLE_UNSOLICITED 1: class 1"]
-    received, answered = setup.told()
+    received, completed = setup.told()
     assert received == Received([codec.indexed(2, 1, [3], [0x81])], 0, "a")
-    assert isinstance(answered, Answered)
-    assert answered.token == "a"
+    assert isinstance(completed, Answered)
+    assert completed.token == "a"
     assert setup.say(1) == ["DELAY_MEASURE 2"]
     setup.now = 30_000_000
     setup.say(2, codec.single(52, 2, 10))
@@ -115,15 +115,15 @@ def test_a_response_in_fragments() -> None:
     setup.ask(requests.integrity(), "a")
     assert setup.say(0, EVENT, final=False, confirm=True) == ["CONFIRM 0"]
     assert setup.say(1, EVENT, first=False, final=False, confirm=True) == ["CONFIRM 1"]
-    setup.say(1, EVENT, first=False, final=False, confirm=True)  # wrong number
-    setup.say(2, EVENT, confirm=True)  # begins anew
+    setup.say(1, EVENT, first=False, final=False, confirm=True)  # wrong sequence number
+    setup.say(2, EVENT, confirm=True)  # starts a new response
     assert setup.session.counters.unexpected == 2
     setup.say(2, EVENT, first=False)
-    assert [type(one) for one in setup.told()] == [Received, Received, Received, Answered]
+    assert [type(event) for event in setup.told()] == [Received, Received, Received, Answered]
     assert setup.ask(requests.events(1), "b") == ["READ 3: class 1"]
 
 
-def test_no_answer_or_only_half_of_one() -> None:
+def test_missing_or_incomplete_response_times_out() -> None:
     setup = Setup(response_s=2)
     setup.ask(requests.events(1), "a")
     assert setup.wait(3) == []
@@ -133,25 +133,25 @@ def test_no_answer_or_only_half_of_one() -> None:
     setup.ask(requests.events(1), "b")
     setup.say(1, EVENT, final=False, confirm=True)
     setup.wait(3)
-    assert setup.told()[-1] == Failed("b", sent=True, reason="no rest of a response within 2 s")
+    assert setup.told()[-1] == Failed("b", sent=True, reason="no next response fragment within 2 s")
     assert setup.ask(requests.events(1), "c") == ["READ 3: class 1"]
 
 
-def test_a_request_is_repeated_octet_for_octet_where_that_is_wanted() -> None:
+def test_request_is_retried_unchanged_when_configured() -> None:
     setup = Setup(response_s=2)
-    words = setup.ask(requests.direct_operate(LATCH, repeats=2), "a")
-    assert setup.wait(5) == words * 2
+    sent = setup.ask(requests.direct_operate(LATCH, repeats=2), "a")
+    assert setup.wait(5) == sent * 2
     assert setup.wait(2) == []
     assert setup.told() == [Failed("a", sent=True, reason="no response within 2 s")]
     setup.ask(Request(function=Function.DELAY_MEASURE, repeats=1), "b")
-    began = setup.now
+    started = setup.now
     setup.wait(3)
     setup.say(1, codec.single(52, 2, 0))
-    (answered,) = [one for one in setup.told() if isinstance(one, Answered)]
-    assert answered.sent_ns == began + 2 * S  # when it went out last
+    (completed,) = [event for event in setup.told() if isinstance(event, Answered)]
+    assert completed.sent_ns == started + 2 * S  # time of the last retry
 
 
-def test_what_has_no_answer_and_what_cannot_be_sent() -> None:
+def test_no_ack_request_and_oversized_request() -> None:
     setup = Setup()
     assert len(setup.ask(requests.direct_operate_no_ack(LATCH), "a")) == 1
     setup.ask(Request(function=Function.WRITE, objects=(codec.sized(70, 5, bytes(3000)),)), "b")
@@ -162,7 +162,7 @@ def test_what_has_no_answer_and_what_cannot_be_sent() -> None:
     assert setup.ask(requests.events(1), "c") == ["READ 1: class 1"]
 
 
-def test_a_lost_link_ends_every_request() -> None:
+def test_lost_connection_fails_every_request() -> None:
     setup = Setup(requests_max=2)
     setup.ask(requests.events(), "a")
     setup.ask(requests.events(), "b")
@@ -172,17 +172,17 @@ def test_a_lost_link_ends_every_request() -> None:
     assert setup.session.withdraw("c")
     assert not setup.session.withdraw("a")
     assert setup.session.lost(0) == [
-        Failed("a", sent=True, reason="the link was lost"),
-        Failed("b", sent=False, reason="the link was lost"),
+        Failed("a", sent=True, reason="connection lost"),
+        Failed("b", sent=False, reason="connection lost"),
     ]
-    with pytest.raises(LocalProtocolError, match="no connection"):
+    with pytest.raises(LocalProtocolError, match="not connected"):
         setup.ask(requests.events(), "e")
     setup.session.connected(0)
-    with pytest.raises(LocalProtocolError, match="connected already"):
+    with pytest.raises(LocalProtocolError, match="already connected"):
         setup.session.connected(0)
 
 
-def test_a_clock_is_read_when_the_request_goes_out() -> None:
+def test_clock_is_read_when_the_request_is_sent() -> None:
     setup = Setup()
     setup.ask(requests.events(), "a")
     setup.ask(requests.write_time(lambda now_ns: 1000 + now_ns // 1_000_000, 7), "b")
@@ -193,7 +193,7 @@ def test_a_clock_is_read_when_the_request_goes_out() -> None:
 # --- acknowledgements --------------------------------------------------------------------------------------
 
 
-def test_the_owner_says_when_a_response_is_confirmed() -> None:
+def test_owner_decides_when_a_response_is_confirmed() -> None:
     setup = Setup(acknowledgement=Acknowledgement.BY_OWNER)
     setup.ask(requests.integrity(), "a")
     setup.ask(requests.measure_delay(), "b")
@@ -204,7 +204,7 @@ def test_the_owner_says_when_a_response_is_confirmed() -> None:
     assert setup.wait(4) == []
     assert (
         setup.say(1, EVENT, first=False, confirm=True) == []
-    )  # the next request would make the CONFIRM void
+    )  # the next request would invalidate the CONFIRM
     setup.session.acknowledge(2, setup.now)
     assert setup.hear() == ["CONFIRM 1", "DELAY_MEASURE 2"]
     with pytest.raises(LocalProtocolError, match="found 3, expected 1 to 2"):
@@ -213,33 +213,33 @@ def test_the_owner_says_when_a_response_is_confirmed() -> None:
     setup.session.lost(setup.now)
     setup.session.connected(setup.now)
     setup.session.acknowledge(3, setup.now)
-    assert setup.hear() == []  # its link is gone
+    assert setup.hear() == []  # the response arrived on the previous connection
 
 
-def test_an_owner_that_cannot_commit_is_told_in_time_and_its_requests_go_on() -> None:
+def test_late_acknowledgement_is_reported_and_requests_continue() -> None:
     setup = Setup(acknowledgement=Acknowledgement.BY_OWNER, acknowledge_s=3)
     setup.ask(requests.events(), "a")
     setup.say(0, EVENT, final=False, confirm=True)
     setup.ask(requests.disable_unsolicited(), "b")
     assert setup.wait(4) == [
         "DISABLE_UNSOLICITED 2: class 1 | class 2 | class 3"
-    ]  # 1 was for the next fragment
+    ]  # sequence number 1 was reserved for the next fragment
     assert setup.told()[1:] == [
         AcknowledgementDue(1, 3 * S),
-        Failed("a", sent=True, reason="the owner did not acknowledge what came in time"),
+        Failed("a", sent=True, reason="the gateway did not acknowledge the received data in time"),
     ]
-    setup.session.acknowledge(1, setup.now)  # the outstation has given it up, too
+    setup.session.acknowledge(1, setup.now)  # the outstation has also timed out
     assert setup.hear() == []
 
 
-def test_an_unsolicited_response_that_comes_again_is_confirmed_again_and_told_once() -> None:
+def test_repeated_unsolicited_response_is_confirmed_again_but_reported_once() -> None:
     setup = Setup()
     assert setup.report(5, EVENT) == ["CONFIRM 5 UNS"]
     assert setup.report(5, EVENT) == ["CONFIRM 5 UNS"]
     assert len(setup.told()) == 1
     assert setup.report(6, EVENT) == ["CONFIRM 6 UNS"]
     assert len(setup.told()) == 1
-    assert setup.report(7) == ["CONFIRM 7 UNS"]  # nothing in it that could be lost
+    assert setup.report(7) == ["CONFIRM 7 UNS"]  # it has no data that could be lost
     assert setup.told() == []
 
 
@@ -250,7 +250,8 @@ def test_a_flood_of_unsolicited_responses_waits_at_the_outstation() -> None:
         assert setup.report(sequence & 15, EVENT) == []
     assert len(setup.told()) == 1
     setup.session.acknowledge(1, 0)
-    assert setup.hear() == []  # it waits for another CONFIRM by now: this one could mean the wrong events
+    # the outstation now expects another CONFIRM; this one could confirm the wrong events
+    assert setup.hear() == []
     setup.report(7, EVENT)
     (received,) = setup.told()
     assert isinstance(received, Received)
@@ -261,7 +262,7 @@ def test_a_flood_of_unsolicited_responses_waits_at_the_outstation() -> None:
 # --- controls ----------------------------------------------------------------------------------------------
 
 
-def test_what_is_selected_keeps_everything_but_its_operate_waiting() -> None:
+def test_selection_blocks_all_requests_except_its_operate() -> None:
     setup = Setup(select_s=3)
     setup.ask(requests.select(LATCH), "s")
     setup.ask(requests.events(1), "poll")
@@ -281,10 +282,10 @@ def test_what_is_selected_keeps_everything_but_its_operate_waiting() -> None:
     setup.told()
     assert setup.ask(requests.operate(LATCH, selection="u"), "late") == []
     setup.wait(0)
-    assert setup.told() == [Failed("late", sent=False, reason="nothing is selected any more")]
+    assert setup.told() == [Failed("late", sent=False, reason="the selection is no longer active")]
 
 
-def test_a_refused_selection_keeps_nobody_waiting() -> None:
+def test_rejected_selection_blocks_nothing() -> None:
     setup = Setup()
     setup.ask(requests.select(LATCH), "s")
     setup.ask(requests.events(1), "poll")
@@ -299,7 +300,7 @@ def test_the_echo_of_a_control_is_compared() -> None:
         Status.BLOCKED,
     ]
     assert statuses(sent, [*with_statuses(sent[:1], [Status.LOCAL])]) == [Status.LOCAL, Status.UNDEFINED]
-    for wrong in (
+    for bad_echo in (
         [],
         sent[:1],
         [sent[1], sent[0]],
@@ -307,16 +308,16 @@ def test_the_echo_of_a_control_is_compared() -> None:
         [EVENT],
         [*sent, LATCH],
     ):
-        assert statuses(sent, wrong) is None
-        assert not are_all_accepted(sent, wrong)
+        assert statuses(sent, bad_echo) is None
+        assert not are_all_accepted(sent, bad_echo)
     strange = codec.indexed(41, 3, [7], [1.5], [99])
     assert statuses(sent[1:], [strange]) == [Status.UNDEFINED]
 
 
-# --- what an outstation does -------------------------------------------------------------------------------
+# --- outstation behaviour ---
 
 
-def test_it_restarts_in_the_middle_of_a_poll() -> None:
+def test_outstation_restarts_during_a_poll() -> None:
     setup = Setup(response_s=2)
     setup.ask(requests.integrity(), "a")
     setup.say(0, EVENT, final=False, confirm=True)
@@ -324,16 +325,16 @@ def test_it_restarts_in_the_middle_of_a_poll() -> None:
     assert setup.report(0, indications=restarted) == ["CONFIRM 0 UNS"]
     assert setup.told()[1:] == [Indicated(restarted, Indications(0))]
     setup.wait(3)
-    assert setup.told() == [Failed("a", sent=True, reason="no rest of a response within 2 s")]
+    assert setup.told() == [Failed("a", sent=True, reason="no next response fragment within 2 s")]
     assert setup.ask(requests.clear_restart(), "b") == ["WRITE 2: g80v1 internal indication 7: 0"]
     setup.say(2, indications=Indications.NEED_TIME | Indications.PARAMETER_ERROR)
-    told, answered = setup.told()
-    assert told == Indicated(Indications.NEED_TIME, restarted)
-    assert isinstance(answered, Answered)
-    assert answered.refusal == Indications.PARAMETER_ERROR
+    indicated, completed = setup.told()
+    assert indicated == Indicated(Indications.NEED_TIME, restarted)
+    assert isinstance(completed, Answered)
+    assert completed.refusal == Indications.PARAMETER_ERROR
 
 
-def test_what_cannot_be_read_is_told_and_not_confirmed_without_the_owner() -> None:
+def test_unreadable_response_is_reported_and_confirmed_only_by_the_owner() -> None:
     setup = Setup()
     setup.ask(requests.events(), "a")
     octets = fragments.encode(
@@ -354,9 +355,9 @@ def test_what_cannot_be_read_is_told_and_not_confirmed_without_the_owner() -> No
     assert failed.reason.startswith("malformed response: object header")
     for octets in (b"", b"\xc0\x81", b"\xc0\x01", b"\xc9\x81\x00\x00"):
         assert setup.send(octets) == []
-    assert {type(one) for one in setup.told()} == {Unreadable}
+    assert {type(event) for event in setup.told()} == {Unreadable}
 
 
-def test_settings_that_make_no_sense() -> None:
+def test_invalid_settings_are_rejected() -> None:
     with pytest.raises(LocalProtocolError, match=r"response_s: found 0, expected 0\.05 to 3600"):
         MasterSettings(response_s=0)

@@ -1,4 +1,4 @@
-"""Fragments and their objects: captures there and back, every variation, and headers that lie."""
+"""Fragments and their objects: round trips of captures, every variation, and inconsistent headers."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ from drivers.dnp3.wire.terms import Function, Indications
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from tests.drivers.dnp3.octets import captured_fragments, captured_frames, objects
 
-# Requests of `main` whose last qualifier is 0xED: the master is broken, Wireshark says so, too.
+# Requests in `main` whose last qualifier is 0xED. That master is broken, as Wireshark confirms.
 MALFORMED = {f"main packet {number}" for number in (154, 156, 163, 166, 174, 176)}
 
 
-def test_every_captured_fragment_is_written_again_octet_for_octet() -> None:
+def test_every_captured_fragment_round_trips() -> None:
     seen = set()
-    for where, octets in captured_fragments():
+    for origin, octets in captured_fragments():
         fragment = fragments.decode(octets)
-        assert fragments.encode(fragment) == octets, where
-        if where in MALFORMED:
+        assert fragments.encode(fragment) == octets, origin
+        if origin in MALFORMED:
             with pytest.raises(ObjectsError, match="qualifier 0xed"):
                 codec.decode(fragment.objects, fragment.function)
             continue
-        found = codec.decode(fragment.objects, fragment.function)
-        assert codec.encode(found) == fragment.objects, where
-        seen |= {(one.group, one.variation) for one in found if one.columns}
+        decoded = codec.decode(fragment.objects, fragment.function)
+        assert codec.encode(decoded) == fragment.objects, origin
+        seen |= {(header.group, header.variation) for header in decoded if header.columns}
     assert seen == {
         (1, 1), (1, 2), (2, 3), (10, 2), (12, 1), (20, 5), (21, 9), (30, 1), (30, 3), (30, 5), (32, 1),
         (40, 3),
@@ -42,46 +42,46 @@ def test_every_captured_fragment_is_written_again_octet_for_octet() -> None:
 
 
 @given(st.lists(objects(), min_size=1, max_size=4))
-def test_any_objects_there_and_back(sent: list[Objects]) -> None:
+def test_any_objects_round_trip(sent: list[Objects]) -> None:
     octets = codec.encode(sent)
-    found = codec.decode(octets, Function.RESPONSE)
-    assert codec.encode(found) == octets
-    for one, other in zip(sent, found, strict=True):
-        assert (one.group, one.variation, one.indexes, one.columns) == (
+    decoded = codec.decode(octets, Function.RESPONSE)
+    assert codec.encode(decoded) == octets
+    for header, other in zip(sent, decoded, strict=True):
+        assert (header.group, header.variation, header.indexes, header.columns) == (
             other.group, other.variation, other.indexes, other.columns,
         )  # fmt: skip
 
 
 @given(st.binary(max_size=300), st.sampled_from([*Function, 200]))
-def test_any_octets_are_objects_or_an_error_with_its_indication(octets: bytes, function: int) -> None:
+def test_any_octets_decode_or_raise_error_with_indication(octets: bytes, function: int) -> None:
     try:
-        found = codec.decode(octets, function)
+        decoded = codec.decode(octets, function)
     except ObjectsError as error:
-        found = {Indications.OBJECT_UNKNOWN: error.read, Indications.PARAMETER_ERROR: error.read}[
+        decoded = {Indications.OBJECT_UNKNOWN: error.read, Indications.PARAMETER_ERROR: error.read}[
             error.indication
         ]
-    assert sum(sum(map(len, one.columns)) for one in found) <= 8 * len(octets)
+    assert sum(sum(map(len, header.columns)) for header in decoded) <= 8 * len(octets)
     assert describe_fragment(bytes((0xC0, function)) + octets)
 
 
-def test_relative_times_count_from_the_common_time_in_front_of_them() -> None:
+def test_relative_times_use_the_preceding_common_time() -> None:
     fragment = [
         codec.single(51, 2, 1_000_000), codec.indexed(2, 3, [7, 8], [0x81, 1], [5, 65_535]),
         codec.single(51, 1, 2_000_000), codec.indexed(4, 3, [1], [0x41], [1]),
         codec.indexed(2, 2, [1], [1], [3]), codec.indexed(2, 1, [1], [1]),
     ]  # fmt: skip
-    found = codec.decode(codec.encode(fragment), Function.RESPONSE)
-    assert [one.times_ms() for one in found] == [
+    decoded = codec.decode(codec.encode(fragment), Function.RESPONSE)
+    assert [header.times_ms() for header in decoded] == [
         (1_000_000,), (1_000_005, 1_065_535), (2_000_000,), (2_000_001,), (3,), None,
     ]  # fmt: skip
-    assert found[1].common == (1_000_000, False)
-    assert found[3].common == (2_000_000, True)
+    assert decoded[1].common == (1_000_000, False)
+    assert decoded[3].common == (2_000_000, True)
     alone = codec.decode(codec.encode(fragment[1:2]), Function.RESPONSE)
-    assert alone[0].times_ms() is None  # nobody said from when they count
+    assert alone[0].times_ms() is None  # no common time precedes them
 
 
-def test_headers_that_lie_are_parameter_errors_and_say_where() -> None:
-    for octets, words in (
+def test_inconsistent_headers_are_parameter_errors_with_location() -> None:
+    for octets, message in (
         ("1e 01", "object header"),
         ("1e 01 00 05", "g30v1"),
         ("1e 01 00 05 04", "range 5 to 4"),
@@ -93,12 +93,12 @@ def test_headers_that_lie_are_parameter_errors_and_say_where() -> None:
         ("1e 01 55 01", "qualifier 0x55"),
         ("00 fa 01 00 00 ff ff 01 02", "65536 attributes"),
     ):
-        with pytest.raises(ObjectsError, match=words) as caught:
+        with pytest.raises(ObjectsError, match=message) as caught:
             codec.decode(bytes.fromhex(octets), Function.RESPONSE)
         assert caught.value.indication == Indications.PARAMETER_ERROR
 
 
-def test_an_unknown_object_is_told_with_what_stood_in_front_of_it() -> None:
+def test_unknown_object_error_includes_the_preceding_objects() -> None:
     good = codec.ranged(30, 2, 3, [1, 1], [100, -100])
     with pytest.raises(ObjectsError, match="g99v1") as caught:
         codec.decode(codec.encode([good]) + bytes.fromhex("63 01 00 00 00 01"), Function.RESPONSE)
@@ -144,12 +144,12 @@ def test_a_freeze_at_a_time_has_its_time_and_points_without_data() -> None:
         (codec.indexed(30, 2, [70_000], [1], [1]), "g30v2"),
     ],
 )
-def test_what_does_not_fit_is_our_mistake(wrong: Objects, words: str) -> None:
+def test_unencodable_objects_raise_local_protocol_error(wrong: Objects, words: str) -> None:
     with pytest.raises(LocalProtocolError, match=words):
         codec.encode_one(wrong)
 
 
-def test_a_header_that_is_cut_off() -> None:
+def test_truncated_header() -> None:
     for octets in (b"", b"\xc0", b"\xc0\x81", b"\xc0\x82\x00"):
         with pytest.raises(RemoteProtocolError, match="octets"):
             fragments.decode(octets)
@@ -161,22 +161,22 @@ def test_a_header_that_is_cut_off() -> None:
     assert fragments.decode(fragments.encode(response)) == response
 
 
-def test_words() -> None:
-    words = {where: describe_fragment(octets) for where, octets in captured_fragments()}
-    assert words["en_spon packet 4"] == "ENABLE_UNSOLICITED 11: class 1 | class 2 | class 3"
-    assert words["select_operate packet 4"] == (
+def test_descriptions_of_fragments_and_frames() -> None:
+    descriptions = {origin: describe_fragment(octets) for origin, octets in captured_fragments()}
+    assert descriptions["en_spon packet 4"] == "ENABLE_UNSOLICITED 11: class 1 | class 2 | class 3"
+    assert descriptions["select_operate packet 4"] == (
         "SELECT 7: g12v1 binary command: 1: latch on 1 times 100 ms on 100 ms off success"
     )
-    assert words["read packet 6"].startswith(
+    assert descriptions["read packet 6"].startswith(
         "RESPONSE 8: g1v2 binary input 0 to 8: on online; off online; on online; off online;"
     )
-    assert words["file_read packet 6"] == (
+    assert descriptions["file_read packet 6"] == (
         "RESPONSE 14, NEED_TIME: g70v4 file: handle 305419896, size 830, block size 1024, request 4, success"
     )
-    assert words["main packet 154"].endswith(
+    assert descriptions["main packet 154"].endswith(
         "malformed: g60v4: found the qualifier 0xed: 3c 02 06 3c 03 06 3c 04 ed"
     )
-    frames = {where: describe_frame(frame) for where, frame in captured_frames()}
+    frames = {origin: describe_frame(frame) for origin, frame in captured_frames()}
     assert frames["link_only packet 1"] == "outstation 1 to 100, request status"
     assert frames["read packet 4"] == "master 3 to 2, unconfirmed data; segment 7 FIR FIN of 14 octets"
     assert describe_frame(Frame(0xD3, 0xFFFE, 1, b"\x00a")) == (
@@ -184,8 +184,8 @@ def test_words() -> None:
     )
 
 
-def test_every_layout_has_a_size_of_its_own_struct() -> None:
-    assert {key: one.size for key, one in LAYOUTS.items() if key in {(12, 1), (32, 8), (22, 5), (50, 4)}} == {
+def test_layout_sizes() -> None:
+    assert {key: layout.size for key, layout in LAYOUTS.items() if key in {(12, 1), (32, 8), (22, 5), (50, 4)}} == {
         (12, 1): 11, (32, 8): 15, (22, 5): 11, (50, 4): 11,
     }  # fmt: skip
 
@@ -195,15 +195,17 @@ def test_every_layout_has_a_size_of_its_own_struct() -> None:
         st.text(max_size=60), st.integers(-(1 << 63), (1 << 64) - 1), st.floats(allow_nan=False), st.binary()
     )
 )
-def test_any_attribute_there_and_back(value: attributes.Value) -> None:
-    (found,) = codec.decode(codec.encode_one(attributes.attribute(250, value)), Function.RESPONSE)
-    assert [attributes.value_of(*row) for row in zip(*found.columns, strict=True)] == [value]
+def test_any_attribute_round_trips(value: attributes.Value) -> None:
+    (decoded,) = codec.decode(codec.encode_one(attributes.attribute(250, value)), Function.RESPONSE)
+    assert [attributes.value_of(*row) for row in zip(*decoded.columns, strict=True)] == [value]
 
 
-def test_attributes_in_words_and_beyond_their_size() -> None:
+def test_attribute_descriptions_and_size_limits() -> None:
     sent = [attributes.attribute(252, "Edge Gateway"), attributes.attribute(240, 2048)]
-    words = describe_fragment(fragments.encode(Fragment(Function.RESPONSE, 0, codec.encode(sent))))
-    assert words == "RESPONSE 0: g0v252 manufacturer: Edge Gateway | g0v240 transmit fragment size: 2048"
+    description = describe_fragment(fragments.encode(Fragment(Function.RESPONSE, 0, codec.encode(sent))))
+    assert (
+        description == "RESPONSE 0: g0v252 manufacturer: Edge Gateway | g0v240 transmit fragment size: 2048"
+    )
     assert describe_fragment(bytes.fromhex("c0 01 00 fe 00 00 00")) == "READ 0: g0v254 all attributes"
     for value in ("a" * 256, 1 << 64):
         with pytest.raises(LocalProtocolError):

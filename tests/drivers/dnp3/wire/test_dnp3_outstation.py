@@ -1,4 +1,4 @@
-"""Our outstation's application layer: what a master sends, and what is answered, in words."""
+"""The outstation's application layer: requests from a master and the responses, as text."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ LATCH = crob(3, Operation.LATCH_ON)
 
 
 class Setup:
-    """A master at a desk: every request by hand, every answer in words."""
+    """An outstation session with scripted requests, whose responses are returned as text."""
 
     def __init__(self, plant: Plant | None = None, *, introduced: bool = True, **settings: Any) -> None:
         options = {"unsolicited": not introduced, **settings}
@@ -55,26 +55,26 @@ class Setup:
         return [describe_fragment(octets) for octets in self.session.to_send(self.now)]
 
     def wait(self, seconds: float) -> list[str]:
-        """Everything that is said until then."""
-        until, said = self.now + int(seconds * S), []
+        """Advance the clock and return everything sent in the meantime."""
+        until, sent = self.now + int(seconds * S), []
         while True:
             due_ns = self.session.deadline_ns()
             if due_ns is None or due_ns > until:
                 break
             self.now = max(self.now, due_ns)
             self.events += self.session.on_deadline(self.now)
-            said += self.hear()
+            sent += self.hear()
         self.now = until
-        return said
+        return sent
 
     def told(self) -> list[Event]:
         events, self.events = self.events, []
         return events
 
     def answer(self, status: Status = Status.SUCCESS) -> list[str]:
-        """The owner does what it was asked last."""
-        asked = next(one for one in reversed(self.events) if isinstance(one, Asked))
-        assert self.session.answer(asked.number, self.now, with_statuses(asked.objects, [status]))
+        """Complete the latest request with `status`, as the session's owner would."""
+        request = next(event for event in reversed(self.events) if isinstance(event, Asked))
+        assert self.session.answer(request.number, self.now, with_statuses(request.objects, [status]))
         return self.hear()
 
 
@@ -85,14 +85,14 @@ def happened(count: int, first: int = 0, **fields: Any) -> list[Events]:
 # --- reading -----------------------------------------------------------------------------------------------
 
 
-def test_what_was_confirmed_leaves_the_buffer_and_nothing_else() -> None:
+def test_only_confirmed_events_leave_the_buffer() -> None:
     setup = Setup()
     setup.session.buffer.add(1, happened(2), 0)
     setup.session.buffer.add(2, happened(1, 7), 0)
     assert setup.write(requests.events(1), 3) == [
         "RESPONSE 3 CON, CLASS_2_EVENTS: g2v1 binary input event: 0: on online; 1: on online"
     ]
-    setup.session.buffer.add(1, happened(1, 2), 0)  # after the response was made
+    setup.session.buffer.add(1, happened(1, 2), 0)  # after the response was built
     assert setup.confirm(2) == []  # another sequence number
     assert setup.told() == []
     assert setup.confirm(3, unsolicited=True) == []
@@ -116,14 +116,14 @@ def test_what_was_confirmed_leaves_the_buffer_and_nothing_else() -> None:
     assert setup.told() == [Confirmed([7, 2])]
 
 
-def test_a_long_answer_comes_in_fragments_each_after_its_confirm() -> None:
+def test_long_response_sends_each_fragment_after_a_confirm() -> None:
     plant = Plant(g30=200)
     setup = Setup(plant, fragment_size=300)
     plant.points[30][1][:] = list(range(200))
     setup.session.buffer.add(1, happened(3), 0)
     (first,) = setup.write(requests.integrity(), 14)
     assert first.startswith("RESPONSE 14 not final CON: g2v1 binary input event: 0: on online;")
-    plant.points[30][1][:] = [-1] * 200  # the answer is of the moment of the question
+    plant.points[30][1][:] = [-1] * 200  # the response holds the values from the time of the request
     (second,) = setup.confirm(14)
     assert second.startswith("RESPONSE 15 not first not final CON: g30v5 analog input")
     assert setup.told() == [Confirmed([0, 1, 2])]
@@ -132,8 +132,8 @@ def test_a_long_answer_comes_in_fragments_each_after_its_confirm() -> None:
         assert not setup.session.receive(fragments.confirmation(sequence, unsolicited=False), 0)
         for octets in setup.session.to_send(0):
             assert len(octets) <= 300
-            found = fragments.decode(octets)
-            values += codec.decode(found.objects, found.function)[0].column("value")
+            fragment = fragments.decode(octets)
+            values += codec.decode(fragment.objects, fragment.function)[0].column("value")
     assert values == [float(value) for value in range(200)][-len(values) :]
     assert values[-1] == 199
     assert setup.plant.reads == 1
@@ -152,14 +152,14 @@ def test_long_attributes_stay_within_their_fragments() -> None:
     assert max(sizes) <= 300
 
 
-def test_a_lost_answer_is_given_again_and_then_anew() -> None:
+def test_repeated_request_gets_same_response_until_confirmed() -> None:
     setup = Setup()
     setup.session.buffer.add(1, happened(1), 0)
     first = setup.write(requests.events(), 3)
     assert setup.write(requests.events(), 3) == first
     assert setup.session.counters.repeated == 1
     setup.wait(4)
-    assert setup.write(requests.events(), 3) == first  # and has the whole time again for its confirm
+    assert setup.write(requests.events(), 3) == first  # the confirm timeout restarts
     setup.wait(4)
     setup.confirm(3)
     assert setup.told() == [Confirmed([0])]
@@ -173,8 +173,8 @@ def test_events_by_group_variation_and_number() -> None:
         point_event(32, 1, 6, 1, 1e12, 10, "c"), point_event(2, 2, 1, 0x01, 0, 70_001, "d"),
     ]  # fmt: skip
     setup.session.buffer.add(3, events, 0)
-    (said,) = setup.write(requests.read(codec.everything(2, 3), codec.at_most(32, 1)), 0)
-    assert said.split(" | ") == [
+    (response,) = setup.write(requests.read(codec.everything(2, 3), codec.at_most(32, 1)), 0)
+    assert response.split(" | ") == [
         "RESPONSE 0 CON, CLASS_3_EVENTS: g51v1 common time: 1970-01-01 00:01:10.000 UTC",
         "g2v3 binary input event: 1: on online 0 ms; 1: off online 1 ms",
         "g32v7 analog input event: 5: online 2.6 1970-01-01 00:00:00.009 UTC",
@@ -186,17 +186,17 @@ def test_events_by_group_variation_and_number() -> None:
     ]
 
 
-def test_ranges_and_what_is_not_there() -> None:
+def test_ranges_and_missing_points() -> None:
     setup = Setup(Plant(g1=3, g30=300))
     setup.plant.points[1][0][1] = 0x85
     setup.plant.points[30][1][7:12] = (-5, 70_000, 6, math.nan, math.inf)
-    for request, answer in (
+    for request, expected in (
         (codec.span(30, 250, 251, 2), "RESPONSE 0: g30v2 analog input 250 to 251: online 0; online 0"),
         (codec.span(1, 0, 0, 1), "RESPONSE 0: g1v1 binary input 0: 0"),
-        # packed bits could not say that point 1 has lost its link
+        # packed bits cannot carry the COMM_LOST flag of point 1
         (codec.span(1, 0, 1, 1), "RESPONSE 0: g1v2 binary input 0 to 1: off online; on online COMM_LOST"),
         (codec.span(30, 6, 7, 4), "RESPONSE 0: g30v4 analog input 6 to 7: 0; -5"),
-        # nor could a number without flags that it is another one
+        # a variation without flags cannot carry OVER_RANGE
         (codec.span(30, 8, 9, 4), "RESPONSE 0: g30v2 analog input 8 to 9: online OVER_RANGE 32767; online 6"),
         (codec.span(30, 9, 10, 3), "RESPONSE 0: g30v1 analog input 9 to 10: online 6; offline 0"),
         (codec.span(30, 9, 10, 6), "RESPONSE 0: g30v6 analog input 9 to 10: online 6; offline 0"),
@@ -209,7 +209,7 @@ def test_ranges_and_what_is_not_there() -> None:
         (codec.span(32, 1, 2), "RESPONSE 0, PARAMETER_ERROR"),
         (codec.event_class(7), "RESPONSE 0, OBJECT_UNKNOWN"),
     ):
-        assert setup.write(requests.read(request), 0) == [answer]
+        assert setup.write(requests.read(request), 0) == [expected]
 
 
 @pytest.mark.parametrize(
@@ -228,13 +228,13 @@ def test_ranges_and_what_is_not_there() -> None:
         ("c0 14 3c 02 06", "RESPONSE 0, NO_FUNCTION"),
     ],
 )
-def test_requests_that_mean_nothing_are_refused(octets: str, answer: str) -> None:
+def test_invalid_requests_are_rejected(octets: str, answer: str) -> None:
     setup = Setup()
     assert setup.send(bytes.fromhex(octets)) == [answer]
     assert setup.told() == []
 
 
-def test_what_is_no_request_is_ignored() -> None:
+def test_fragments_that_are_not_requests_are_ignored() -> None:
     setup = Setup()
     for octets in ("", "c0", "80 01", "40 01", "e0 01", "d0 01", "c0 81 00 00", "c0 00"):
         assert setup.send(bytes.fromhex(octets)) == []
@@ -244,18 +244,18 @@ def test_what_is_no_request_is_ignored() -> None:
 # --- unsolicited responses ---------------------------------------------------------------------------------
 
 
-def test_it_introduces_itself_until_somebody_answers() -> None:
+def test_null_unsolicited_response_is_repeated_until_confirmed() -> None:
     setup = Setup(introduced=False, confirm_s=2, retries=1, retry_s=5)
     hello = "UNSOLICITED_RESPONSE 0 CON UNS, DEVICE_RESTART"
     assert setup.hear() == [hello]
-    assert setup.wait(4.5) == [hello]  # again, octet for octet
+    assert setup.wait(4.5) == [hello]  # an identical retry
     assert setup.wait(5) == [hello.replace("0", "1")]
     setup.confirm(1, unsolicited=True)
     assert setup.wait(100) == []
     assert setup.write(requests.clear_restart(), 0) == ["RESPONSE 0"]
 
 
-def test_a_new_link_gets_at_once_what_the_last_one_did_not_confirm() -> None:
+def test_unconfirmed_response_is_resent_at_once_on_new_connection() -> None:
     setup = Setup(introduced=False, confirm_s=2, retries=0, retry_s=1000)
     setup.hear()
     setup.confirm(0, unsolicited=True)
@@ -265,22 +265,22 @@ def test_a_new_link_gets_at_once_what_the_last_one_did_not_confirm() -> None:
     assert setup.session.lost(0) == [Unconfirmed(unsolicited=True, tokens=[0])]
     setup.session.connected(0)
     assert len(setup.hear()) == 1
-    setup.wait(3)  # given up for a long time
+    setup.wait(3)  # retries are exhausted and the long pause starts
     assert setup.hear() == []
     setup.session.lost(setup.now)
     setup.session.connected(setup.now)
     assert len(setup.hear()) == 1
 
 
-def test_events_wait_for_others_and_are_repeated_unchanged() -> None:
+def test_events_are_batched_and_retried_unchanged() -> None:
     setup = Setup(introduced=False, hold_s=1, hold_count=3, confirm_s=2, retries=2, retry_s=10)
     setup.hear()
     setup.confirm(0, unsolicited=True)
     setup.write(requests.clear_restart(), 0)
     setup.session.buffer.add(1, happened(1), 0)
-    assert setup.wait(5) == []  # nobody enabled it
-    answer, first = setup.write(requests.enable_unsolicited(1), 1)
-    assert answer == "RESPONSE 1, CLASS_1_EVENTS"
+    assert setup.wait(5) == []  # unsolicited responses are not enabled
+    response, first = setup.write(requests.enable_unsolicited(1), 1)
+    assert response == "RESPONSE 1, CLASS_1_EVENTS"
     assert first == "UNSOLICITED_RESPONSE 1 CON UNS: g2v1 binary input event: 0: on online"
     setup.session.buffer.add(1, happened(2, 1), setup.now)
     assert setup.wait(4.5) == [first, first]
@@ -299,13 +299,13 @@ def test_events_wait_for_others_and_are_repeated_unchanged() -> None:
     assert len(setup.wait(1)) == 1
     setup.confirm(3, unsolicited=True)
     setup.session.buffer.add(1, happened(3), setup.now)
-    assert len(setup.hear()) == 1  # three are enough
+    assert len(setup.hear()) == 1  # `hold_count` is reached
 
 
-def test_a_read_waits_for_an_unsolicited_response_with_events_and_other_requests_do_not() -> None:
+def test_only_reads_wait_for_a_pending_unsolicited_response() -> None:
     setup = Setup(introduced=False, confirm_s=2, retries=3)
     setup.hear()
-    setup.write(requests.integrity(), 0)  # shows that the master knows us
+    setup.write(requests.integrity(), 0)  # shows that the master knows the outstation
     setup.write(requests.enable_unsolicited(), 1)
     setup.session.buffer.add(1, happened(1), 0)
     assert len(setup.hear()) == 1
@@ -315,8 +315,9 @@ def test_a_read_waits_for_an_unsolicited_response_with_events_and_other_requests
     assert len(setup.hear()) == 1
     assert setup.write(requests.measure_delay(), 3) == ["RESPONSE 3, DEVICE_RESTART: g52v2 delay: 0 ms"]
     assert setup.write(requests.events(), 4) == []
-    (said,) = setup.wait(3)  # not confirmed: no repetition, the READ is answered with the event
-    assert said.startswith("RESPONSE 4 CON, DEVICE_RESTART: g2v1")
+    # not confirmed: instead of a retry, the response to the READ carries the event
+    (response,) = setup.wait(3)
+    assert response.startswith("RESPONSE 4 CON, DEVICE_RESTART: g2v1")
     setup.confirm(4)
     setup.session.buffer.add(1, happened(1), setup.now)
     setup.wait(5)
@@ -327,46 +328,46 @@ def test_a_read_waits_for_an_unsolicited_response_with_events_and_other_requests
 # --- controls ----------------------------------------------------------------------------------------------
 
 
-def test_select_then_operate_and_each_only_once() -> None:
+def test_select_and_operate_are_each_executed_once() -> None:
     setup = Setup()
     assert setup.write(requests.select(LATCH), 7) == []
-    assert setup.write(requests.select(LATCH), 7) == []  # the owner is still at it
+    assert setup.write(requests.select(LATCH), 7) == []  # the owner has not responded yet
     (selected,) = setup.answer()
     assert selected.startswith("RESPONSE 7: g12v1 binary command: 3: latch on")
     assert setup.write(requests.select(LATCH), 7) == [selected]
-    (asked,) = setup.told()
-    assert isinstance(asked, Asked)
+    (request,) = setup.told()
+    assert isinstance(request, Asked)
     assert setup.write(requests.operate(LATCH, selection=0), 8) == []
     operated = setup.answer()
     assert setup.write(requests.operate(LATCH, selection=0), 8) == operated
-    (asked_again,) = setup.told()
-    assert isinstance(asked_again, Asked)
-    assert (asked_again.function, asked_again.selection) == (Function.OPERATE, asked.number)
+    (operate_request,) = setup.told()
+    assert isinstance(operate_request, Asked)
+    assert (operate_request.function, operate_request.selection) == (Function.OPERATE, request.number)
     assert setup.write(requests.operate(LATCH, selection=0), 9)[0].endswith("no select")
     assert setup.told() == [Declined([LATCH], Status.NO_SELECT)]
 
 
-def test_the_same_control_on_another_link_is_another_one() -> None:
+def test_same_control_on_a_new_connection_is_not_a_retry() -> None:
     setup = Setup()
     for _ in range(2):
         setup.write(requests.direct_operate(LATCH), 0)
-        assert [type(one) for one in setup.told()] == [Asked]
+        assert [type(event) for event in setup.told()] == [Asked]
         setup.session.lost(0)
         setup.session.connected(0)
 
 
 def operated(setup: Setup, sequence: int, *controls: Objects) -> str:
-    (said,) = setup.write(requests.operate(*controls, selection=0), sequence)
-    return said.rsplit(" off ")[-1]
+    (response,) = setup.write(requests.operate(*controls, selection=0), sequence)
+    return response.rsplit(" off ")[-1]
 
 
-def test_an_operate_that_does_not_match_its_select_is_refused_and_frees_what_was_selected() -> None:
+def test_mismatched_operate_is_rejected_and_clears_the_selection() -> None:
     def selected(**settings: Any) -> Setup:
         setup = Setup(**settings)
         setup.write(requests.select(LATCH), 15)
         setup.answer()
-        (asked,) = setup.told()
-        assert asked.number == 1  # type: ignore[union-attr]  # an Asked, as the other tests show
+        (request,) = setup.told()
+        assert request.number == 1  # type: ignore[union-attr]  # an Asked, as the other tests show
         return setup
 
     setup = selected()
@@ -385,8 +386,8 @@ def test_an_operate_that_does_not_match_its_select_is_refused_and_frees_what_was
     setup.answer()
     setup.told()
     setup.write(requests.operate(LATCH, selection=0), 2)
-    assert [type(one) for one in setup.told()] == [Asked]  # the late one is forgotten
-    setup = selected()  # another master with the same address asks for something
+    assert [type(event) for event in setup.told()] == [Asked]  # the expired selection has no effect
+    setup = selected()  # another master with the same address sends a request
     setup.write(requests.events(), 0)
     assert setup.told() == [Deselected(1)]
     assert operated(setup, 0, LATCH) == "no select"
@@ -394,35 +395,35 @@ def test_an_operate_that_does_not_match_its_select_is_refused_and_frees_what_was
     assert setup.session.lost(0) == [Deselected(1)]
 
 
-def test_a_refused_select_selects_nothing() -> None:
+def test_rejected_select_selects_nothing() -> None:
     setup = Setup()
-    both = (crob(1, Operation.LATCH_ON), analog_output(2, 1.5))
-    setup.write(requests.select(*both), 0)
+    controls = (crob(1, Operation.LATCH_ON), analog_output(2, 1.5))
+    setup.write(requests.select(*controls), 0)
     assert setup.answer(Status.BLOCKED)[0].endswith("blocked | g41v3 analog command: 2: 1.5 blocked")
     setup.told()
-    assert "no select" in operated(setup, 1, *both)
+    assert "no select" in operated(setup, 1, *controls)
 
 
-def test_an_answer_that_comes_after_the_next_request_is_not_wanted() -> None:
+def test_answer_after_the_next_request_is_discarded() -> None:
     setup = Setup()
     setup.write(requests.select(LATCH), 0)
-    (asked,) = setup.told()
-    assert isinstance(asked, Asked)
+    (request,) = setup.told()
+    assert isinstance(request, Asked)
     setup.write(requests.events(), 1)
-    assert not setup.session.answer(asked.number, 0, asked.objects)
+    assert not setup.session.answer(request.number, 0, request.objects)
     assert setup.hear() == []
 
 
-def test_nobody_answers_a_broadcast_or_a_control_without_acknowledgement() -> None:
+def test_broadcast_and_no_ack_control_get_no_response() -> None:
     setup = Setup()
     assert setup.write(requests.direct_operate_no_ack(LATCH), 0) == []
     assert setup.write(requests.direct_operate_no_ack(LATCH), 0) == []  # the same frame again
-    (asked,) = setup.told()
-    assert isinstance(asked, Asked)
-    assert not asked.wants_answer
-    assert not setup.session.answer(asked.number, 0)
-    for how, confirmed in ((Broadcast.NO_CONFIRM, False), (Broadcast.CONFIRM, True)):
-        assert setup.write(requests.direct_operate_no_ack(LATCH), 1, how) == []
+    (request,) = setup.told()
+    assert isinstance(request, Asked)
+    assert not request.wants_answer
+    assert not setup.session.answer(request.number, 0)
+    for broadcast, confirmed in ((Broadcast.NO_CONFIRM, False), (Broadcast.CONFIRM, True)):
+        assert setup.write(requests.direct_operate_no_ack(LATCH), 1, broadcast) == []
         assert len(setup.told()) == 1
         marks = " CON" if confirmed else ""
         assert setup.write(requests.events(), 2) == [f"RESPONSE 2{marks}, BROADCAST"]
@@ -436,7 +437,7 @@ def test_nobody_answers_a_broadcast_or_a_control_without_acknowledgement() -> No
 # --- indications -------------------------------------------------------------------------------------------
 
 
-def test_what_the_device_says_of_itself() -> None:
+def test_device_state_indications_and_recorded_time() -> None:
     setup = Setup(introduced=False, unsolicited=False)
     setup.session.state = Indications.NEED_TIME | Indications.LOCAL_CONTROL
     assert setup.write(requests.events(), 0) == ["RESPONSE 0, NEED_TIME LOCAL_CONTROL DEVICE_RESTART"]
@@ -444,17 +445,17 @@ def test_what_the_device_says_of_itself() -> None:
     setup.write(requests.record_time(), 1)
     setup.wait(1)
     setup.write(requests.write_recorded_time(5), 2)
-    (asked,) = setup.told()
-    assert isinstance(asked, Asked)
-    assert (asked.recorded_ns, asked.at_ns) == (S, 2 * S)
+    (request,) = setup.told()
+    assert isinstance(request, Asked)
+    assert (request.recorded_ns, request.at_ns) == (S, 2 * S)
     setup.session.state = Indications(0)
-    assert setup.session.answer(asked.number, setup.now)
+    assert setup.session.answer(request.number, setup.now)
     assert setup.hear() == ["RESPONSE 2, DEVICE_RESTART"]
     with pytest.raises(LocalProtocolError, match="state"):
         setup.session.state = Indications.EVENTS_LOST
 
 
-def test_events_that_fall_out_are_told_to_both_sides() -> None:
+def test_overflow_is_reported_to_owner_and_master() -> None:
     setup = Setup()
     assert setup.session.buffer.add(1, happened(7), 0) == [0, 1]
     assert setup.session.buffer.lost == 2
@@ -465,18 +466,18 @@ def test_events_that_fall_out_are_told_to_both_sides() -> None:
     assert setup.write(requests.events(), 2) == ["RESPONSE 2"]
 
 
-def test_mistakes_of_the_owner() -> None:
+def test_misuse_by_the_owner_raises_local_protocol_error() -> None:
     setup = Setup()
-    with pytest.raises(LocalProtocolError, match="connected already"):
+    with pytest.raises(LocalProtocolError, match="already connected"):
         setup.session.connected(0)
     with pytest.raises(LocalProtocolError, match="class 4"):
         setup.session.buffer.add(4, [], 0)
     with pytest.raises(LocalProtocolError, match="g2v9"):
         setup.session.buffer.add(1, [point_event(2, 9, 0, 1)], 0)
     setup.write(requests.select(LATCH), 0)
-    (asked,) = setup.told()
-    assert isinstance(asked, Asked)
+    (request,) = setup.told()
+    assert isinstance(request, Asked)
     with pytest.raises(LocalProtocolError, match="expected 2044 at most"):
-        setup.session.answer(asked.number, 0, [codec.sized(70, 5, bytes(3000))])
+        setup.session.answer(request.number, 0, [codec.sized(70, 5, bytes(3000))])
     with pytest.raises(LocalProtocolError, match="confirm_s"):
         OutstationSettings(confirm_s=0)

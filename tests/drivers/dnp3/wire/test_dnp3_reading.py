@@ -1,4 +1,4 @@
-"""What a READ may cost, and events of which an owner keeps more elsewhere."""
+"""Limits on the cost of a READ, and events that the owner stores outside the buffer."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ def event(point: int, value: int, token: object) -> Events:
 
 
 @reaches("drivers.dnp3.wire.reading.VALUES_MAX")
-def test_a_request_that_asks_for_everything_again_and_again_gets_it_a_few_times() -> None:
+def test_request_with_repeated_headers_is_limited() -> None:
     plant = Plant(g30=1000)
-    found = Reading([everything(30)] * 600, plant)
+    repeated = Reading([everything(30)] * 600, plant)
     assert plant.reads == reading.VALUES_MAX // 1000 + 1
-    assert found.refusal == Indications.PARAMETER_ERROR
+    assert repeated.refusal == Indications.PARAMETER_ERROR
     many = Reading([everything(30)], Plant(g30=2 * reading.VALUES_MAX // 3))
     assert not many.refusal
 
 
-def test_a_newer_event_takes_the_place_of_one_that_is_in_no_response() -> None:
+def test_newer_event_replaces_one_that_is_not_in_flight() -> None:
     buffer = EventBuffer()
     assert buffer.replace(2, event(7, 1, "a"), 0) == []
     assert buffer.replace(2, event(7, 2, "b"), 0) == ["a"]
@@ -40,7 +40,7 @@ def test_a_newer_event_takes_the_place_of_one_that_is_in_no_response() -> None:
     assert buffer.confirm() == ["e"]
 
 
-def test_what_an_owner_keeps_or_loses_elsewhere_is_told() -> None:
+def test_events_stored_or_lost_elsewhere_are_indicated() -> None:
     buffer = EventBuffer()
     buffer.elsewhere.add(3)
     assert buffer.indications() == Indications.CLASS_3_EVENTS

@@ -1,6 +1,6 @@
-"""Masters on bad links: cut, silent, late, replaced. The outstation tells each of every event, in order.
+"""Masters on bad links (cut, silent, slow, replaced) each receive every event, in order.
 
-Twice comes only what was not confirmed when a link ended. Every seed is a bug report.
+Only events that were unconfirmed when a connection ended are repeated. A seed reproduces a failure.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from tests.virtual_time import run
 
 SEEDS = 8
 TURNS = 30
-IN_ONE_MAX = 300  # events of one response, which all come again where its confirmation is lost
+IN_ONE_MAX = 300  # events per response; all are repeated if its confirmation is lost
 MASTERS = "masters: {main: 1, backup: 2}, confirm: 1s, pause: 2s"
 
 
 async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> int:
-    """One thing that happens to a link; how many responses may have been lost with it."""
+    """Apply one random action to a connection; return how many responses it may have lost."""
     chance = dice.random()
     if centre.is_cut:
         centre.cut()
@@ -33,7 +33,7 @@ async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> 
     if chance < 0.2:
         centre.cut()
         return 1
-    if chance < 0.3:  # half open: nobody tells the outstation
+    if chance < 0.3:  # half-open: the outstation does not notice
         centre.wire = None
         centre._take(centre.channel.lost(0))
         return 1
@@ -41,7 +41,7 @@ async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> 
         centre.is_held = not centre.is_held
         return 1
     if chance < 0.6:
-        delay_s = dice.choice((0.001, 0.05, 0.7, 1.5))  # the last is later than it waits for a confirmation
+        delay_s = dice.choice((0.001, 0.05, 0.7, 1.5))  # the last delay exceeds the confirm timeout
         centre.delay_s = lambda: delay_s
         return 1
     request = dice.choice(
@@ -58,7 +58,7 @@ async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> 
 
 
 @seeds(2, of=SEEDS)
-def test_each_master_hears_everything_in_order(tmp_path: Path, seed: int) -> None:
+def test_each_master_receives_every_event_in_order(tmp_path: Path, seed: int) -> None:
     dice = random.Random(seed)
     site = OutstationSite(tmp_path, outstation=f", {MASTERS}", scan="500ms")
 
@@ -79,9 +79,9 @@ def test_each_master_hears_everything_in_order(tmp_path: Path, seed: int) -> Non
             for centre in centres:
                 while centre.events_of(22, 0)[-1] <= site.plant.counts[1] - 3:
                     await centre.rest(0.5)
-                heard = centre.events_of(22, 0)
-                firsts = list(dict.fromkeys(heard))
+                received = centre.events_of(22, 0)
+                firsts = list(dict.fromkeys(received))
                 assert firsts == list(range(firsts[0], firsts[0] + len(firsts))), "each, in order"
-                assert len(heard) - len(firsts) <= IN_ONE_MAX * doubts[centre.local]
+                assert len(received) - len(firsts) <= IN_ONE_MAX * doubts[centre.local]
 
     run(main())

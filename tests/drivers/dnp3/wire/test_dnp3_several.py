@@ -1,4 +1,4 @@
-"""Several outstations behind one listener, each with points, events and counters of its own."""
+"""Several outstations behind one listener, each with its own points, events and counters."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ expose:
 
 
 def token_of(event: Event) -> object:
-    """Of an answer."""
+    """Return the token of an `Answered` event, otherwise None."""
     return event.token if isinstance(event, Answered) else None
 
 
@@ -36,15 +36,16 @@ def site(folder: Path) -> OutstationSite:
     return OutstationSite(folder, exposed=EXPOSED, outstation=", outstations: {bay-2: 11}")
 
 
-def test_each_has_its_own_connection_points_events_and_clears(tmp_path: Path) -> None:
+def test_outstations_have_separate_connections_points_and_events(tmp_path: Path) -> None:
     served = site(tmp_path)
 
     async def main() -> None:
         async with served.serving():
             first, second = Centre(served), Centre(served, remote=11)
-            for one in (first, second):
-                await one.start()
-                await one.until(lambda one=one: len(one.events_of(22, 0)) > 20)  # type: ignore[misc]  # bound now
+            for master in (first, second):
+                await master.start()
+                # bound now
+                await master.until(lambda one=master: len(one.events_of(22, 0)) > 20)  # type: ignore[misc]
             assert not first.is_cut, "the other connection is that of the other outstation"
             assert not served.outstation.exceptions["two masters with one address"]
             assert await first.operate(crob(0, Operation.LATCH_ON)) == [Status.SUCCESS]
@@ -65,7 +66,7 @@ def test_each_has_its_own_connection_points_events_and_clears(tmp_path: Path) ->
     run(main())
 
 
-def test_one_connection_may_be_for_all_of_them(tmp_path: Path) -> None:
+def test_one_connection_can_serve_all_outstations(tmp_path: Path) -> None:
     served = site(tmp_path)
 
     async def main() -> None:
@@ -78,9 +79,10 @@ def test_one_connection_may_be_for_all_of_them(tmp_path: Path) -> None:
                 other.ask(requests.read(codec.everything(10)), token=token)
                 centre.flush()
                 await centre.ask(requests.read(codec.everything(10)))
-                await centre.until(lambda token=token: token in map(token_of, centre.events))  # type: ignore[misc]  # bound now
+                # bound now
+                await centre.until(lambda token=token: token in map(token_of, centre.events))  # type: ignore[misc]
                 centre.cut()
                 assert centre.connect()
-            assert {one.index for one in centre.told if one.group == 10} == {0, 5}
+            assert {point.index for point in centre.told if point.group == 10} == {0, 5}
 
     run(main())

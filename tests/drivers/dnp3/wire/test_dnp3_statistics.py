@@ -11,31 +11,31 @@ from drivers.dnp3.wire.terms import Indications, Operation
 from tests.drivers.dnp3.pair import Pair, pair
 
 
-def read(both: Pair, wanted: Objects) -> tuple[list[Objects], Indications]:
-    events = both.ask(requests.read(wanted))
-    objects = [one for event in events if isinstance(event, Received) for one in event.objects]
-    (answer,) = [event for event in events if isinstance(event, Answered)]
-    return objects, answer.refusal
+def read(stations: Pair, selection: Objects) -> tuple[list[Objects], Indications]:
+    events = stations.ask(requests.read(selection))
+    objects = [header for event in events if isinstance(event, Received) for header in event.objects]
+    (response,) = [event for event in events if isinstance(event, Answered)]
+    return objects, response.refusal
 
 
-def test_a_master_reads_what_was_counted() -> None:
-    both = pair()
-    both.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
-    (found,), _ = read(both, everything(121))
-    assert (found.variation, found.indexes) == (1, range(len(Statistic)))
-    assert set(found.column("association")) == {0}
-    assert found.column("value")[Statistic.AUTHENTICATED] == 1
-    (some,), _ = read(both, span(121, 12, 40))
-    assert (some.indexes, some.column("value")[:2]) == (range(12, 18), (1, 1))
-    said = next(octets for way, octets in reversed(both.wire) if way == "<")
-    assert said[4:].startswith(bytes.fromhex("7901000c11 01000001000000")), "flags, association, count"
+def test_master_reads_security_statistics() -> None:
+    stations = pair()
+    stations.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
+    (statistics,), _ = read(stations, everything(121))
+    assert (statistics.variation, statistics.indexes) == (1, range(len(Statistic)))
+    assert set(statistics.column("association")) == {0}
+    assert statistics.column("value")[Statistic.AUTHENTICATED] == 1
+    (subset,), _ = read(stations, span(121, 12, 40))
+    assert (subset.indexes, subset.column("value")[:2]) == (range(12, 18), (1, 1))
+    sent = next(octets for direction, octets in reversed(stations.wire) if direction == "<")
+    assert sent[4:].startswith(bytes.fromhex("7901000c11 01000001000000")), "flags, association, count"
 
 
-def test_other_statistics_are_not_there_and_class_0_leaves_them_out() -> None:
-    both = pair()
-    assert read(both, everything(121, 2)) == ([], Indications.OBJECT_UNKNOWN)
-    assert read(both, span(121, 18, 20)) == ([], Indications.PARAMETER_ERROR)
-    assert read(both, everything(122)) == ([], Indications(0))
-    objects = [one for event in both.ask(requests.integrity()) if isinstance(event, Received)
-               for one in event.objects]  # fmt: skip
-    assert {one.group for one in objects} == {1}
+def test_unknown_statistics_are_rejected_and_class_0_omits_all() -> None:
+    stations = pair()
+    assert read(stations, everything(121, 2)) == ([], Indications.OBJECT_UNKNOWN)
+    assert read(stations, span(121, 18, 20)) == ([], Indications.PARAMETER_ERROR)
+    assert read(stations, everything(122)) == ([], Indications(0))
+    objects = [header for event in stations.ask(requests.integrity()) if isinstance(event, Received)
+               for header in event.objects]  # fmt: skip
+    assert {header.group for header in objects} == {1}

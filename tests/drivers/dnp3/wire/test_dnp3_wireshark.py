@@ -1,4 +1,4 @@
-"""Wireshark as judge of our octets: every variation we write, with the same values and good checksums."""
+"""Wireshark decodes every variation that we encode, with the same values and valid checksums."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from tests.drivers.dnp3.outstation_rig import dissect
 
 WHEN_MS = (1_772_600_767_890, 1)
 VALUES = {"flags": (0x81, 0x05), "time": WHEN_MS, "delay": (5, 60_000), "code": (0x41, 0x03)}
-# Wireshark 4.0 knows no layout for them: frozen analogs as integers, their events, and some others.
+# Wireshark 4.0 cannot decode these: integer frozen analogs, their events, and some others.
 NOT_DISSECTED = {
     *((31, variation) for variation in range(1, 7)), *((33, variation) for variation in range(1, 5)),
     (4, 3), (50, 2), (50, 4), (51, 2), (52, 1), (120, 3), (120, 4), (121, 1), (122, 1), (122, 2),
     (81, 1), (101, 1), (101, 2), (101, 3), (102, 1),
 }  # fmt: skip
 
-MISREAD = {(43, 1), (43, 3)}  # Wireshark 4.0 moves on by two octets behind their four of value
+MISREAD = {(43, 1), (43, 3)}  # Wireshark 4.0 advances by only two octets after their four-octet value
 
 
 def sample(group: int, variation: int) -> Objects:
-    """Two points of this variation; one object where it has no index."""
+    """Return two points of this variation, or one object if it has no index."""
     if (group, variation) in BITS:
         return codec.ranged(group, variation, 7, [1, 0])
     columns = [VALUES.get(name, (1, 2)) for name in LAYOUTS[group, variation].fields]
@@ -41,7 +41,7 @@ def sample(group: int, variation: int) -> Objects:
 
 
 def points(packet: str) -> list[str]:
-    """The line of each point."""
+    """Return the dissection line of each point."""
     return re.findall(r"Point Number (\d+.*)", packet)
 
 
@@ -57,9 +57,9 @@ def test_wireshark_reads_every_variation_with_the_same_values(tmp_path: Path) ->
     for key in variations:
         common = [codec.single(51, 1, WHEN_MS[0] - 5)] if key in RELATIVE else []
         sent.append(codec.encode([*common, sample(*key)]))
-    answers = [fragments.encode(Fragment(Function.RESPONSE, 3, each)) for each in sent]
+    responses = [fragments.encode(Fragment(Function.RESPONSE, 3, encoded)) for encoded in sent]
     strange = set()
-    for key, packet in zip(variations, dissect(tmp_path, answers), strict=True):
+    for key, packet in zip(variations, dissect(tmp_path, responses), strict=True):
         assert "incorrect" not in packet, key
         assert "[correct]" in packet, key
         if key in MISREAD:
@@ -71,7 +71,8 @@ def test_wireshark_reads_every_variation_with_the_same_values(tmp_path: Path) ->
         for number, line in enumerate(points(packet)[-len(objects.indexes) :]):
             if key[0] in (50, 51, 52, 12, 80):
                 continue  # compared below, or without a value in its line
-            assert int(re.match(r"\d+", line)[0]) == objects.indexes[number], key  # type: ignore[index]  # \d+ is there
+            # \d+ is there
+            assert int(re.match(r"\d+", line)[0]) == objects.indexes[number], key  # type: ignore[index]
             if "value" in objects.fields:
                 assert re.search(rf"(Value|Count): {objects.column('value')[number]}\b", line), (key, line)
             if "flags" in objects.fields:
@@ -91,16 +92,16 @@ def test_wireshark_reads_controls_times_and_strings(tmp_path: Path) -> None:
         codec.indexed(111, 5, [9], [b"gauge"]),
         codec.indexed(41, 3, [3], [-2.5], [0]),
     ]
-    octets = [fragments.encode(Fragment(Function.RESPONSE, 3, codec.encode_one(one))) for one in sent]
+    octets = [fragments.encode(Fragment(Function.RESPONSE, 3, codec.encode_one(header))) for header in sent]
     crob, moment, delay, string, analog = dissect(tmp_path, octets)
-    for words in (
+    for text in (
         "[Pulse On] [Close]",
         "Count: 2",
         "On Time: 250",
         "Off Time: 1500",
         "Not Supported For This Point",
     ):
-        assert words in crob
+        assert text in crob
     assert f"Timestamp: {shown_time(WHEN_MS[0])}" in moment
     assert "Time Delay: 1234ms" in delay
     assert "Octet String" in string

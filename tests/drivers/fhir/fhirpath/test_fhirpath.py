@@ -1,4 +1,4 @@
-"""What expressions find, by the examples of the specification and of our own."""
+"""FHIRPath evaluation, with examples from the specification and our own."""
 
 from __future__ import annotations
 
@@ -53,10 +53,10 @@ OBSERVATION = {
 
 
 def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
-    found = compile_path(DEFINITIONS, resource["resourceType"], expression)(
+    values = compile_path(DEFINITIONS, resource["resourceType"], expression)(
         resource, Context(resource, **more)
     )
-    return [str(one) if isinstance(one, Temporal | Quantity) else one for one in found]
+    return [str(value) if isinstance(value, Temporal | Quantity) else value for value in values]
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,7 @@ def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
         ("(1 | 5 | 3).max()", [5]),
         ("name.defineVariable('all').where(use = 'usual').select(%all.count())", [3]),
         ("name.select(defineVariable('of', given[0]).given.where($this = %of))", ["Peter", "Jim", "Peter"]),
-        # Three values of logic
+        # Three-valued logic
         ("{} and true", []),
         ("{} and false", [False]),
         ("{} or true", [True]),
@@ -118,8 +118,8 @@ def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
         ("@2012 = @2012-01", []),
         ("@2012 ~ @2012-01", [False]),
         ("@2012-01-01T10:00:00Z = @2012-01-01T12:00:00+02:00", [True]),
-        ("@2012-01-01T10:00:00 < @2012-01-01T12:00:00+02:00", []),  # the zone decides
-        ("@2012-01-01T10:00:00 < @2012-01-05T12:00:00+02:00", [True]),  # no zone does
+        ("@2012-01-01T10:00:00 < @2012-01-01T12:00:00+02:00", []),  # depends on the time zone
+        ("@2012-01-01T10:00:00 < @2012-01-05T12:00:00+02:00", [True]),  # true in every time zone
         ("birthDate = '1974-12-25'", [True]),
         ("birthDate < today()", [True]),
         ("1 'g' = 1000 'mg'", [True]),
@@ -128,8 +128,8 @@ def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
         ("37 'Cel' > 98 '[degF]'", [True]),
         ("7 days = 1 week", [True]),
         ("1 year = 365 days", []),
-        ("4 'mmol/L' > 3 '10*3/uL'", []),  # a number of cells is no amount of substance
-        # Numbers with all their digits
+        ("4 'mmol/L' > 3 '10*3/uL'", []),  # a cell count is not an amount of substance
+        # Exact decimals
         ("0.1 + 0.2 = 0.3", [True]),
         ("4.10", [Decimal("4.10")]),
         ("7 div 2 + 7 mod 2", [4]),
@@ -147,7 +147,7 @@ def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
         ("@2012-02.highBoundary()", ["2012-02-29"]),
         ("1.5.lowBoundary()", [Decimal("1.45000000")]),
         ("now()", ["2026-01-31T08:00:00Z"]),
-        # Texts
+        # Strings
         ("'abc'.substring(1, 1) + 'abc'.substring(3)", []),
         ("'a,b'.split(',').join('-')", ["a-b"]),
         ("'ab12'.matches('[0-9]+')", [True]),
@@ -160,7 +160,7 @@ def ask(expression: str, resource: Any = PATIENT, **more: Any) -> list[Any]:
         ("'2012-13-01'.convertsToDate()", [False]),
         ("true.toString()", ["true"]),
         ("iif(active, 'on', 1 / 'x')", ["on"]),
-        # Operators bind as the specification says
+        # Operator precedence
         ("1 + 2 * 3 = 7 and true | false = true", [False]),
         ("2 + 2 // and more\n /* here */ = 4", [True]),
         ("name.exists() = true implies 1 > 2 or 3 in (3 | 4)", [True]),
@@ -172,9 +172,9 @@ def test_expressions(expression: str, found: list[Any] | None) -> None:
         with pytest.raises(EvaluationError):
             ask(expression, now=now)
     else:
-        answer = ask(expression, now=now)
-        assert answer == found
-        assert [str(one) for one in answer] == [str(one) for one in found]  # 4.10 is not 4.1
+        result = ask(expression, now=now)
+        assert result == found
+        assert [str(value) for value in result] == [str(value) for value in found]  # 4.10 is not 4.1
 
 
 @pytest.mark.parametrize(
@@ -182,8 +182,8 @@ def test_expressions(expression: str, found: list[Any] | None) -> None:
     [
         ("nmae.exists()", "found 'nmae', expected an element of Patient (did you mean name?)"),
         ("name.given.first", "found 'first', expected an element of string"),
-        ("name.frist()", "found the function frist(), which is not known here"),
-        ("name.where()", "found 0 arguments of where(), expected 1"),
+        ("name.frist()", "unknown function frist()"),
+        ("name.where()", "found 0 arguments to where(), expected 1"),
         ("name.", "found the end at character 6, expected a name"),
         ("(active", "found the end at character 8, expected ')'"),
         ("active and", "found the end at character 11, expected a name, a function or a value"),
@@ -191,20 +191,20 @@ def test_expressions(expression: str, found: list[Any] | None) -> None:
         ("active active", "found 'active' at character 8, expected an operator or the end"),
         ("@2012-13-01", "found '@2012-13-01' at character 1, expected a date or time"),
         ("value is Quantitty", "found 'value', expected an element of Patient"),
-        ("active is Quantitty", "found the type 'Quantitty', expected one of FHIR R4 or FHIRPath"),
-        ("(" * 60 + "1" + ")" * 60, "found more than 50 parentheses within each other"),
-        ("1" + " + 1" * 5_000, "found more than 100 operators and steps within each other"),
+        ("active is Quantitty", "found the type 'Quantitty', expected a FHIR R4 or FHIRPath type"),
+        ("(" * 60 + "1" + ")" * 60, "parentheses are nested more than 50 deep"),
+        ("1" + " + 1" * 5_000, "operators and path steps are nested more than 100 deep"),
         ("'" + "x" * 70_000 + "'", "found 70002 characters, expected 65536 at most"),
     ],
 )
-def test_what_cannot_be_compiled_is_said(expression: str, reason: str) -> None:
+def test_compile_errors(expression: str, reason: str) -> None:
     with pytest.raises(ExpressionError) as caught:
         compile_path(DEFINITIONS, "Patient", expression)
     assert reason in str(caught.value)
 
 
-def test_what_is_missing_has_no_text_and_no_type() -> None:
-    """Three rules of R4 are written so; all others hold only where the answer is true."""
+def test_missing_value_has_no_text_and_no_type() -> None:
+    """Three invariants of R4 rely on this; all others hold only if the result is true."""
     entry: dict[str, Any] = {"resource": {"resourceType": "Patient"}}
     assert is_met("Bundle.entry", "fullUrl.contains('/_history/').not()", entry)
     assert is_met("RiskAssessment.prediction", "probability is decimal implies probability <= 100", {})
@@ -212,8 +212,8 @@ def test_what_is_missing_has_no_text_and_no_type() -> None:
     assert not is_met("Patient", "gender = 'female'", {"resourceType": "Patient"})
 
 
-def test_an_invariant_can_ask_for_elements_of_an_older_fhir() -> None:
-    """As us-core-2 of US Core 3.1.0 does: they are empty, and who reads of a violation reads of them."""
+def test_invariant_may_refer_to_elements_of_an_older_fhir() -> None:
+    """us-core-2 of US Core 3.1.0 does this. Such elements are empty, and a violation mentions them."""
     rule = compile_invariant(DEFINITIONS, "Observation", "related.empty() implies value.exists()")
     assert rule(OBSERVATION, Context(OBSERVATION))
     assert not rule({"resourceType": "Observation"}, Context(OBSERVATION))
@@ -221,7 +221,7 @@ def test_an_invariant_can_ask_for_elements_of_an_older_fhir() -> None:
     assert compile_invariant(DEFINITIONS, "Observation", "value.exists()").flaw == ""
 
 
-def test_long_chains_of_alternatives_are_no_depth() -> None:
+def test_long_or_chains_do_not_count_as_nesting() -> None:
     many = " or ".join(f"id = '{number}'" for number in range(2_000))
     assert not compile_invariant(DEFINITIONS, "Patient", many)(PATIENT, Context(PATIENT))
     assert compile_invariant(DEFINITIONS, "Patient", f"{many} or id = 'p1'")(PATIENT, Context(PATIENT))
@@ -231,7 +231,7 @@ def is_met(type_name: str, expression: str, value: Any, **more: Any) -> bool:
     return compile_invariant(DEFINITIONS, type_name, expression)(value, Context(PATIENT, **more))
 
 
-def test_an_invariant_stands_where_its_element_does() -> None:
+def test_invariant_is_evaluated_on_its_element() -> None:
     contact = PATIENT["contact"][0]
     assert is_met("Patient.contact", "period.exists() and name.empty()", contact)
     assert is_met("Patient.contact", "%context.period.start = %resource.contact.period.start", contact)
@@ -239,60 +239,60 @@ def test_an_invariant_stands_where_its_element_does() -> None:
     assert not is_met("string", "hasValue()", None)
 
 
-def test_what_is_open_is_no_answer() -> None:
+def test_indeterminate_comparison_is_undecidable() -> None:
     period = PATIENT["contact"][0]["period"]
     with pytest.raises(Undecidable, match="precision or units"):
         is_met("Period", "start <= end", period)
-    assert is_met("Period", "start <= end or start.exists()", period)  # but this is not open
+    assert is_met("Period", "start <= end or start.exists()", period)  # the other operand decides
     assert not is_met("Period", "start <= end and start.empty()", period)
 
 
-def test_codes_and_profiles_are_asked_of_those_who_know_them() -> None:
-    known = {"http://x.org/vs": {"a"}}
+def test_member_of_and_conforms_to_use_callbacks() -> None:
+    value_sets = {"http://x.org/vs": {"a"}}
 
     def is_member(url: str, code: Any) -> bool | None:
-        return code in known[url] if url in known else None
+        return code in value_sets[url] if url in value_sets else None
 
     assert is_met("code", "memberOf('http://x.org/vs')", "a", is_member=is_member)
     assert not is_met("code", "memberOf('http://x.org/vs')", "b", is_member=is_member)
-    with pytest.raises(Undecidable, match=r"the codes of http://x.org/other are not here"):
+    with pytest.raises(Undecidable, match=r"the codes of http://x.org/other are not available"):
         is_met("code", "memberOf('http://x.org/other')", "b", is_member=is_member)
     assert is_met("Patient", "conformsTo('http://x.org/p')", PATIENT, conforms=lambda _value, _url: True)
-    with pytest.raises(Undecidable, match=r"the profile http://x.org/p is not here"):
+    with pytest.raises(Undecidable, match=r"the profile http://x.org/p is not available"):
         is_met("Patient", "conformsTo('http://x.org/p')", PATIENT)
 
 
-def test_references_lead_to_resources_that_are_here() -> None:
+def test_resolve_uses_the_callback() -> None:
     doctor = {"resourceType": "Practitioner", "gender": "female"}
     expression = "generalPractitioner.resolve().ofType(Practitioner).gender = 'female'"
     assert is_met("Patient", expression, PATIENT, resolve={"Practitioner/1": doctor}.get)
 
 
-def test_patterns_of_strangers_take_no_time() -> None:
+def test_untrusted_patterns_do_not_backtrack() -> None:
     started = time.process_time()
     text = "a" * 5_000 + "!"
     assert ask(f"'{text}'.matches('^(a+)+$')") == [False]
     assert ask(f"'{text}'.matches('^(a|a)*$')") == [False]
     for pattern in ("(a+)+$", "(a|a)*$", "a*a*a*a*a*$"):
-        with pytest.raises(Undecidable, match="could take for ever"):
+        with pytest.raises(Undecidable, match="could backtrack excessively"):
             ask(f"'{text}'.replaceMatches('{pattern}', '')")
-    with pytest.raises(EvaluationError, match="found a pattern that cannot be used"):
+    with pytest.raises(EvaluationError, match="invalid regular expression"):
         ask("'a'.matches('(')")
     assert time.process_time() - started < patience(1)
 
 
 @pytest.mark.long
 @reaches("drivers.fhir.fhirpath.context.STEPS_MAX")
-def test_work_has_an_end() -> None:
+def test_evaluation_steps_are_limited() -> None:
     deep: dict[str, Any] = {"resourceType": "Questionnaire"}
     deep["item"] = [{"linkId": str(number), "item": [{"linkId": "x"}] * 10} for number in range(10_000)]
     started = time.process_time()
-    with pytest.raises(Undecidable, match="steps of work"):
+    with pytest.raises(Undecidable, match="evaluation steps"):
         ask("item.where(%context.descendants().count() = 0)", deep)
     assert time.process_time() - started < patience(30)
 
 
-def test_many_items_beside_many_others_take_no_time() -> None:
+def test_intersecting_large_collections_is_fast() -> None:
     codes = [{"system": "http://x.org", "code": str(number)} for number in range(5_000)]
     resource: dict[str, Any] = {
         "resourceType": "Observation",
@@ -312,7 +312,7 @@ def test_many_items_beside_many_others_take_no_time() -> None:
     assert time.process_time() - started < patience(2)
 
 
-def test_each_type_of_a_choice_is_told_apart() -> None:
+def test_choice_types_are_distinguished() -> None:
     assert ask("value.value", OBSERVATION) == [Decimal("4.10")]
     assert ask("value > 4000 'mg'", OBSERVATION) == [True]
     assert ask("component.value.ofType(integer)", OBSERVATION) == [3]
@@ -328,7 +328,7 @@ JSON = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from([*PATIENT, "valueQuantity", "_id", "component"]), JSON, max_size=6))
-def test_whatever_a_resource_has_there_is_an_answer(elements: dict[str, Any]) -> None:
+def test_any_resource_content_can_be_evaluated(elements: dict[str, Any]) -> None:
     resource = {**elements, "resourceType": "Patient"}
     for expression in (
         "name.given.exists() and birthDate < @2020",

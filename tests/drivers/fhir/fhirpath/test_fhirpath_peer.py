@@ -1,4 +1,4 @@
-"""Every invariant of FHIR R4 on the official examples, as HL7's own FHIRPath answers it."""
+"""Every FHIR R4 invariant on the official examples, compared with HL7's own FHIRPath implementation."""
 
 from __future__ import annotations
 
@@ -21,33 +21,33 @@ from tests.peers import require
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
 DEFINITIONS = Definitions()
-NO_SUCH_ELEMENT = {"cid-0"}  # asks for ChargeItemDefinition.name, which R4 does not have
-NO_RESOURCE = {"MetadataResource"}  # the definitions describe what several have in common
+NO_SUCH_ELEMENT = {"cid-0"}  # refers to ChargeItemDefinition.name, which R4 does not have
+NO_RESOURCE = {"MetadataResource"}  # only describes what several resource types have in common
 
 
-def asked(place: str, expression: str) -> str:
-    """One answer for each element at this place: true, false or empty."""
-    return f"{place}.select(iif(({expression}).exists(), iif({expression}, 'true', 'false'), 'empty'))"
+def asked(path: str, expression: str) -> str:
+    """Return an expression that gives true, false or empty for each element at this path."""
+    return f"{path}.select(iif(({expression}).exists(), iif({expression}, 'true', 'false'), 'empty'))"
 
 
-def elements(element: Element, place: str) -> Iterator[tuple[str, Element]]:
-    """All below it that have rules of their own, each with its place."""
-    for one in element.children.values():
-        below = f"{place}.`{one.name}`"
-        yield below, one
-        if not one.content_reference:
-            yield from elements(one, below)
+def elements(element: Element, path: str) -> Iterator[tuple[str, Element]]:
+    """Yield (path, element) for all descendants that are defined here."""
+    for child in element.children.values():
+        below = f"{path}.`{child.name}`"
+        yield below, child
+        if not child.content_reference:
+            yield from elements(child, below)
 
 
 def of_types(element: Element) -> set[str]:
-    """Rules that each value of its types has to meet anyway."""
-    found = [DEFINITIONS.type(one.code) for one in element.types]
-    return {rule.key for type_ in found if type_ is not None for rule in type_.root.constraints}
+    """Return the keys of the invariants that the element's types already impose."""
+    types = [DEFINITIONS.type(type_ref.code) for type_ref in element.types]
+    return {rule.key for type_ in types if type_ is not None for rule in type_.root.constraints}
 
 
 def invariants() -> dict[str, dict[str, str]]:
-    """Of each resource type and of all (Resource): question → name of the rule."""
-    questions: dict[str, dict[str, str]] = {"Resource": {}}
+    """Map each resource type, and `Resource` for all of them, to {expression: invariant key}."""
+    expressions: dict[str, dict[str, str]] = {"Resource": {}}
     for url in sorted(DEFINITIONS.urls()):
         type_ = DEFINITIONS.type(url) if url.startswith(CORE) else None
         if (
@@ -63,20 +63,22 @@ def invariants() -> dict[str, dict[str, str]]:
         anywhere = (
             "descendants().extension" if type_.name == "Extension" else f"descendants().ofType({type_.name})"
         )
-        place = type_.name if is_resource else anywhere
-        mine = questions.setdefault(type_.name if is_resource else "Resource", {})
-        for below, element in [(place, type_.root), *elements(type_.root, place)]:
+        path = type_.name if is_resource else anywhere
+        for_type = expressions.setdefault(type_.name if is_resource else "Resource", {})
+        for below, element in [(path, type_.root), *elements(type_.root, path)]:
             for rule in element.constraints:
                 if element is type_.root or rule.key not in of_types(element):
-                    mine[asked(below, rule.expression)] = rule.key
-    return questions
+                    for_type[asked(below, rule.expression)] = rule.key
+    return expressions
 
 
 def as_rule(type_name: str, key: str, resource: Any, context: Context) -> list[str]:
-    """As validation asks it: paths refuse elements that there are not, rules take them for missing."""
+    """Evaluate an invariant as validation does: unknown elements count as missing, whereas
+    paths reject them.
+    """
     type_ = DEFINITIONS.type(type_name)
     assert type_ is not None
-    (rule,) = [one for one in type_.root.constraints if one.key == key]
+    (rule,) = [constraint for constraint in type_.root.constraints if constraint.key == key]
     is_met = compile_invariant(DEFINITIONS, type_name, rule.expression)
     assert is_met.flaw.startswith("found 'name'")
     return ["true" if is_met(resource, context) else "empty"]
@@ -86,14 +88,17 @@ def as_rule(type_name: str, key: str, resource: Any, context: Context) -> list[s
 @pytest.mark.interop
 @pytest.mark.parametrize("share", range(8))
 @pytest.mark.timeout(300)
-def test_each_invariant_has_the_answer_of_the_peer(share: int) -> None:
+def test_each_invariant_gives_the_same_result_as_the_peer(share: int) -> None:
     if not EXAMPLES.is_dir():
         pytest.skip("the official examples are not there")
     files = sorted(EXAMPLES.glob("*.json"))[share::8]
-    questions = invariants()
-    # `as` of several items is an error for the peer, though dom-3 asks it; ofType() is the same without
-    theirs = {name: [one.replace(".as(", ".ofType(") for one in each] for name, each in questions.items()}
-    request = {"files": [str(file) for file in files], "expressions": theirs}
+    expressions = invariants()
+    # The peer rejects `as` on several items, although dom-3 uses it; ofType() is equivalent.
+    peer_expressions = {
+        name: [expression.replace(".as(", ".ofType(") for expression in group]
+        for name, group in expressions.items()
+    }
+    request = {"files": [str(file) for file in files], "expressions": peer_expressions}
     done = subprocess.run(
         ["node", "evaluate.js"],
         cwd=require("fhirpath"),
@@ -102,22 +107,22 @@ def test_each_invariant_has_the_answer_of_the_peer(share: int) -> None:
         check=True,
         timeout=patience(200),
     )
-    answers = done.stdout.splitlines()
-    assert len(answers) == len(files) == 50
+    responses = done.stdout.splitlines()
+    assert len(responses) == len(files) == 50
     count = 0
     different: list[Any] = []
-    for file, line in zip(files, answers, strict=True):
+    for file, line in zip(files, responses, strict=True):
         resource = read_json(file.read_bytes())
         context = Context(resource)
         type_name = resource["resourceType"]
-        mine = [*questions[type_name].items(), *questions["Resource"].items()]
-        for (question, rule), expected in zip(mine, json.loads(line), strict=True):
+        for_type = [*expressions[type_name].items(), *expressions["Resource"].items()]
+        for (expression, rule), expected in zip(for_type, json.loads(line), strict=True):
             if rule in NO_SUCH_ELEMENT:
-                found = as_rule(type_name, rule, resource, context)
+                result = as_rule(type_name, rule, resource, context)
             else:
-                found = compile_path(DEFINITIONS, type_name, question)(resource, context)
-            count += len(found)
-            if found != expected:
-                different.append((file.name, rule, found, expected))
+                result = compile_path(DEFINITIONS, type_name, expression)(resource, context)
+            count += len(result)
+            if result != expected:
+                different.append((file.name, rule, result, expected))
     assert different == []
     assert count > 500

@@ -1,4 +1,4 @@
-"""The engine of the official validator (HAPI FHIR): a Java program that reads one file after the other."""
+"""The official validator's engine (HAPI FHIR), run as a Java program that validates a list of files."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ HERE = Path(__file__).parent
 
 
 class Answer(NamedTuple):
-    """Of the official engine."""
+    """The official engine's result for one file."""
 
     cpu_ms: float
     errors: frozenset[tuple[str, str]]  # id and text of each message
 
 
 def missing() -> str:
-    """What has to be installed; empty: nothing."""
+    """Return which tools are missing, or an empty string."""
     return "" if shutil.which("mvn") and shutil.which("javac") else "Maven or a JDK is missing"
 
 
 def ask(folder: Path, files: Iterable[Path], *more: Path) -> list[Answer]:
-    """Its verdicts on these files, with the definitions of US Core. `more`: folders with others."""
+    """Validate `files` with the US Core definitions and those in the folders `more`."""
     subprocess.run(
         ["mvn", "-q", "-B", "-f", HERE, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/lib"],
         check=True,
@@ -48,9 +48,11 @@ def ask(folder: Path, files: Iterable[Path], *more: Path) -> list[Answer]:
         check=True,
         timeout=patience(600),
     )
-    answers = []
+    results = []
     for line in done.stdout.splitlines():
         cpu_ms, *messages = json.loads(line)
-        found = frozenset((one[2], one[3]) for one in messages if one[0] in {"ERROR", "FATAL"})
-        answers.append(Answer(cpu_ms, found))
-    return answers
+        errors = frozenset(
+            (message[2], message[3]) for message in messages if message[0] in {"ERROR", "FATAL"}
+        )
+        results.append(Answer(cpu_ms, errors))
+    return results

@@ -1,4 +1,4 @@
-"""Plants one fault into a resource: what a program that writes FHIR gets wrong, anywhere in it."""
+"""Inject one typical error at a random position in a resource."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _TIMES: Final = ("2012-13-01", "12.01.2012", "2012-01-01T10:00", "2012-02-30", "
 
 
 def _places(value: Any) -> Iterator[tuple[Any, Any]]:
-    """Each object or list with each of its names or numbers; not in a narrative."""
+    """Yield (container, key) for every value outside narratives."""
     pairs = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     for key, inner in pairs:
         if key not in {"resourceType", "text"}:
@@ -124,7 +124,7 @@ PLANTS: Final[tuple[Callable[[Any, Any, Random], bool], ...]] = (
 
 
 def plant(resource: Any, random: Random) -> tuple[str, Any]:
-    """What was done, and the copy with it."""
+    """Return a description of the injected error and the modified copy."""
     while True:
         copied = copy.deepcopy(resource)
         around, key = random.choice(list(_places(copied)))

@@ -1,4 +1,4 @@
-"""Profiles as a user writes them, with slices of every kind, and resources that follow them or do not."""
+"""User-written profiles with every kind of slicing, and resources that conform or do not."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _profile(name: str, type_name: str, *elements: dict[str, Any]) -> dict[str, 
 
 
 def _element(id_: str, **more: Any) -> dict[str, Any]:
-    """`id_` as in `Patient.identifier:ssn.system`."""
+    """Return an element definition for an id such as `Patient.identifier:ssn.system`."""
     parts = [part.partition(":") for part in id_.split(".")]
     slice_name = {"sliceName": parts[-1][2]} if parts[-1][2] else {}
     return {"id": id_, "path": ".".join(name for name, _colon, _slice in parts), **slice_name, **more}
@@ -143,7 +143,7 @@ BIRTH = {"url": f"{CORE}patient-birthTime", "valueDateTime": "2000-01-31T10:00:0
 BORN = {"resourceType": "Patient", "meta": {"profile": [f"{OWN}timed"]}, "birthDate": "2000-01-31"}
 QUESTION = {"linkId": "2", "type": "string"}
 FORM = {"resourceType": "Questionnaire", "meta": {"profile": [f"{OWN}titled"]}, "status": "draft"}
-CASES: tuple[tuple[str, bool, dict[str, Any]], ...] = (  # name, whether it follows its profile
+CASES: tuple[tuple[str, bool, dict[str, Any]], ...] = (  # name, whether it conforms to its profile, resource
     ("value", True, _patient("value", SSN)),
     ("value, another one in a closed list", False, _patient("value", SSN, OLD)),
     ("value, none", False, _patient("value")),

@@ -1,4 +1,4 @@
-"""Resources for profiles of US Core 3.1.0, good ones and each with one fault."""
+"""Resources for US Core 3.1.0 profiles: valid ones, and copies with one error each."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ GOOD: dict[str, dict[str, Any]] = {
     **MORE,
 }
 
-FAULTS: tuple[tuple[str, str, Any], ...] = (  # of which resource, where, what is there instead
+FAULTS: tuple[tuple[str, str, Any], ...] = (  # resource name, path, replacement value
     ("patient", "gender", MISSING),
     ("patient", "name", MISSING),
     ("patient", "name.0", {"use": "official"}),
@@ -109,12 +109,12 @@ FAULTS: tuple[tuple[str, str, Any], ...] = (  # of which resource, where, what i
 )
 
 
-def with_fault(name: str, place: str, value: Any) -> dict[str, Any]:
-    """A copy of a good one."""
+def with_fault(name: str, path: str, value: Any) -> dict[str, Any]:
+    """Return a copy of a valid resource with one value replaced or removed."""
     resource = copy.deepcopy(GOOD[name])
-    *way, last = [int(step) if step.isdecimal() else step for step in place.split(".")]
+    *parents, last = [int(step) if step.isdecimal() else step for step in path.split(".")]
     around: Any = resource
-    for step in way:
+    for step in parents:
         around = around[step]
     if value is MISSING:
         del around[last]

@@ -1,4 +1,4 @@
-"""More resources for profiles of US Core 3.1.0, and faults in them."""
+"""More resources for US Core 3.1.0 profiles, and errors to inject into them."""
 
 from __future__ import annotations
 

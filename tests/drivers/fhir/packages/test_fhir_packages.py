@@ -1,4 +1,4 @@
-"""Packages of profiles as users have them, and archives that nobody should open."""
+"""Profile packages in the forms that users have, and unsafe archives."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ MANIFEST = {"name": "x.test", "version": "1.0.0", "fhirVersions": ["4.0.1"]}
 
 
 def archive(path: Path, members: dict[str, Any]) -> Path:
-    with tarfile.open(path, "w:gz") as made:
+    with tarfile.open(path, "w:gz") as writer:
         for name, content in members.items():
             data = content if isinstance(content, bytes) else json.dumps(content).encode()
             member = tarfile.TarInfo(name)
             member.size = len(data)
-            made.addfile(member, io.BytesIO(data))
+            writer.addfile(member, io.BytesIO(data))
     return path
 
 
@@ -57,18 +57,18 @@ def test_us_core_is_the_same_in_every_form(tmp_path: Path) -> None:
     package = read_package(US_CORE)
     assert (package.name, package.version, len(package.definitions)) == ("hl7.fhir.us.core", "3.1.0", 65)
     unpack(US_CORE, tmp_path / "folder")
-    with zipfile.ZipFile(tmp_path / "us.zip", "w") as made:
+    with zipfile.ZipFile(tmp_path / "us.zip", "w") as writer:
         for file in sorted((tmp_path / "folder").rglob("*.json")):
-            made.write(file, file.relative_to(tmp_path / "folder"))
-    everything = sorted(package.definitions, key=lambda one: one["url"])
+            writer.write(file, file.relative_to(tmp_path / "folder"))
+    everything = sorted(package.definitions, key=lambda definition: definition["url"])
     for path in (tmp_path / "folder", tmp_path / "folder" / "package", tmp_path / "us.zip"):
-        assert sorted(read_package(path).definitions, key=lambda one: one["url"]) == everything
-    found = load_definitions([US_CORE])
-    assert found.problems == []
-    patient = found.definitions.type("http://hl7.org/fhir/us/core/StructureDefinition/us-core-patient")
+        assert sorted(read_package(path).definitions, key=lambda definition: definition["url"]) == everything
+    loaded = load_definitions([US_CORE])
+    assert loaded.problems == []
+    patient = loaded.definitions.type("http://hl7.org/fhir/us/core/StructureDefinition/us-core-patient")
     assert patient is not None
     assert patient.root.children["name"].min == 1
-    codes = ValueSets(found.definitions)
+    codes = ValueSets(loaded.definitions)
     sexes = codes.find("http://hl7.org/fhir/us/core/ValueSet/birthsex")
     assert sexes is not None
     assert sexes.every_code == {"F", "M", "UNK"}
@@ -86,15 +86,15 @@ def test_a_profile_alone_is_enough(tmp_path: Path) -> None:
         "</StructureDefinition>"
     )
     for name in ("profile.json", "bundle.json", "profile.xml"):
-        found = load_definitions([tmp_path / name])
-        profile = found.definitions.type("http://x.org/p")
-        assert found.problems == []
+        loaded = load_definitions([tmp_path / name])
+        profile = loaded.definitions.type("http://x.org/p")
+        assert loaded.problems == []
         assert profile is not None
         assert (profile.root.children["birthDate"].min, profile.root.children["gender"].min) == (1, 0)
 
 
-def test_a_project_of_profiles_is_read_whole(tmp_path: Path) -> None:
-    """As tools for profiles keep it: resources in folders, beside other files."""
+def test_profile_project_is_read_recursively(tmp_path: Path) -> None:
+    """Profile authoring tools keep resources in subfolders, next to other files."""
     project = tmp_path / "project"
     for name, content in {
         "fsh-generated/resources/p.json": json.dumps(PROFILE),
@@ -109,13 +109,13 @@ def test_a_project_of_profiles_is_read_whole(tmp_path: Path) -> None:
         (project / name).write_text(content)
     shutil.make_archive(str(tmp_path / "project"), "zip", project)
     for path in (project, tmp_path / "project.zip"):
-        assert [one["url"] for one in read_package(path).definitions] == ["http://x.org/p"]
+        assert [definition["url"] for definition in read_package(path).definitions] == ["http://x.org/p"]
     (project / "broken.json").write_text('{"resourceType":')
     with pytest.raises(UnreadablePackage, match=r"broken.json, line 1: found no JSON"):
         read_package(project)
 
 
-def test_what_is_missing_is_said_and_the_rest_is_used(tmp_path: Path) -> None:
+def test_missing_parts_are_reported_and_the_rest_is_used(tmp_path: Path) -> None:
     orphan = {**PROFILE, "url": "http://x.org/orphan", "baseDefinition": "http://y.org/base"}
     package = archive(
         tmp_path / "x.tgz",
@@ -131,17 +131,17 @@ def test_what_is_missing_is_said_and_the_rest_is_used(tmp_path: Path) -> None:
             "package/example/c.json": b"{ broken",
         },
     )
-    found = load_definitions([package])
-    assert found.problems == [
-        "x.test needs the package y.base 2.x: give it too",
-        "http://x.org/orphan: found no definition http://y.org/base, expected it in a package",
+    loaded = load_definitions([package])
+    assert loaded.problems == [
+        "x.test depends on the package y.base 2.x: add it too",
+        "http://x.org/orphan: no package contains the definition http://y.org/base",
         (
-            "http://x.org/broken is no definition that can be used: StructureDefinition.snapshot.element[0]: "
-            "found an empty object, expected no element where there is no value"
+            "http://x.org/broken is not a usable definition: StructureDefinition.snapshot.element[0]: "
+            "found an empty object, expected the element to be omitted if it has no value"
         ),
     ]
-    assert found.definitions.type("http://x.org/p") is not None
-    assert found.definitions.type("http://x.org/orphan") is None
+    assert loaded.definitions.type("http://x.org/p") is not None
+    assert loaded.definitions.type("http://x.org/orphan") is None
 
 
 @pytest.mark.parametrize(
@@ -161,15 +161,15 @@ def test_what_is_missing_is_said_and_the_rest_is_used(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_a_definition_with_other_types_of_values_is_not_used(
+def test_definition_with_wrong_value_types_is_not_used(
     tmp_path: Path, element: dict[str, Any], said: str
 ) -> None:
-    """It would be found out with the first resource."""
+    """Otherwise the error would only appear with the first resource."""
     (tmp_path / "a.json").write_text(json.dumps({**PROFILE, "differential": {"element": [element]}}))
-    found = load_definitions([tmp_path])
-    assert found.definitions.type("http://x.org/p") is None
-    (problem,) = found.problems
-    assert problem.startswith("http://x.org/p is no definition that can be used: StructureDefinition.")
+    loaded = load_definitions([tmp_path])
+    assert loaded.definitions.type("http://x.org/p") is None
+    (problem,) = loaded.problems
+    assert problem.startswith("http://x.org/p is not a usable definition: StructureDefinition.")
     assert said in problem
 
 
@@ -179,22 +179,22 @@ def test_a_definition_with_other_types_of_values_is_not_used(
     ("members", "reason"),
     [
         ({"package/a.json": b'{"a":\n }'}, "package/a.json, line 2: found no JSON"),
-        ({"../a.json": PROFILE}, "found the file '../a.json', which leads out of the package"),
-        ({"package/../../a.json": PROFILE}, "found the file 'package/../../a.json', which leads out"),
-        ({"/etc/a.json": PROFILE}, "found the file '/etc/a.json', which leads out of the package"),
-        ({"C:\\a.json": PROFILE}, "found the file 'C:\\\\a.json', which leads out of the package"),
+        ({"../a.json": PROFILE}, "the file '../a.json' has a path outside the package"),
+        ({"package/../../a.json": PROFILE}, "the file 'package/../../a.json' has a path outside"),
+        ({"/etc/a.json": PROFILE}, "the file '/etc/a.json' has a path outside the package"),
+        ({"C:\\a.json": PROFILE}, "the file 'C:\\\\a.json' has a path outside the package"),
         ({"package/package.json": {**MANIFEST, "fhirVersions": ["5.0.0"]}},
          "found a package for FHIR 5.0.0, expected 4.0 (R4)"),
-        ({"package/package.json": MANIFEST}, "found no profiles, value sets or code systems"),
-        ({"a" * 2_000_000: b""}, "found a file whose name has 20"),
-        ({f"package/{number}.txt": b"" for number in range(30)}, "found more than 20 files"),
-        ({"package/a.json": b" " * 3_000_000}, "found more than 1000000 bytes when it is unpacked"),
+        ({"package/package.json": MANIFEST}, "no profiles, value sets or code systems found"),
+        ({"a" * 2_000_000: b""}, "the archive has a file name of 20"),
+        ({f"package/{number}.txt": b"" for number in range(30)}, "the package has more than 20 files"),
+        ({"package/a.json": b" " * 3_000_000}, "the unpacked package is larger than 1000000 bytes"),
     ],
 )  # fmt: skip
-def test_archives_that_are_refused(
+def test_invalid_archives_are_rejected(
     members: dict[str, Any], reason: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if "bytes when" in reason:
+    if "unpacked package" in reason:
         monkeypatch.setattr(files, "UNPACKED_MAX", 1_000_000)
     monkeypatch.setattr(files, "FILES_MAX", 20)
     package = archive(tmp_path / "x.tgz", members)
@@ -203,8 +203,8 @@ def test_archives_that_are_refused(
     assert str(caught.value).startswith(f"{package}: {reason}")
 
 
-def test_a_package_without_end_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A thousand times as large as its file."""
+def test_decompression_bomb_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The package unpacks to a thousand times its file size."""
     monkeypatch.setattr(files, "UNPACKED_MAX", 50_000_000)
     path = tmp_path / "bomb.tgz"
     member = tarfile.TarInfo("package/a.txt")
@@ -216,39 +216,39 @@ def test_a_package_without_end_is_given_up(tmp_path: Path, monkeypatch: pytest.M
             file.write(zeros)
     started = time.process_time()
     with pytest.raises(
-        UnreadablePackage, match=f"found more than {files.UNPACKED_MAX} bytes when it is unpacked"
+        UnreadablePackage, match=f"the unpacked package is larger than {files.UNPACKED_MAX} bytes"
     ):
         read_package(path)
     assert time.process_time() - started < patience(2)
 
 
-def test_links_and_broken_archives_are_refused(tmp_path: Path) -> None:
+def test_links_and_corrupt_archives_are_rejected(tmp_path: Path) -> None:
     link = tarfile.TarInfo("package/a.json")
     link.type, link.linkname = tarfile.SYMTYPE, "/etc/passwd"
-    with tarfile.open(tmp_path / "link.tgz", "w:gz") as made:
-        made.addfile(link)
-    whole = archive(tmp_path / "whole.tgz", {"package/a.json": os.urandom(10_000)}).read_bytes()
-    (tmp_path / "cut.tgz").write_bytes(whole[: len(whole) // 2])
+    with tarfile.open(tmp_path / "link.tgz", "w:gz") as writer:
+        writer.addfile(link)
+    complete = archive(tmp_path / "whole.tgz", {"package/a.json": os.urandom(10_000)}).read_bytes()
+    (tmp_path / "cut.tgz").write_bytes(complete[: len(complete) // 2])
     (tmp_path / "text.tgz").write_text("hello")
     for name, reason in {
-        "link.tgz": "found the link 'package/a.json', expected files",
-        "cut.tgz": "found a broken archive",
-        "text.tgz": "found no package, expected a .tgz",
-        "missing.tgz": "found a file that cannot be read: No such file or directory",
+        "link.tgz": "found the link 'package/a.json', expected only regular files",
+        "cut.tgz": "corrupt archive",
+        "text.tgz": "found an unknown file format, expected a .tgz",
+        "missing.tgz": "cannot read the file: No such file or directory",
     }.items():
         with pytest.raises(UnreadablePackage, match=reason):
             read_package(tmp_path / name)
 
 
 @given(st.binary(max_size=200), st.integers(0, 400), st.sampled_from(["tgz", "zip", "json"]))
-def test_any_file_is_a_package_or_refused(tmp_path_factory: Any, data: bytes, place: int, kind: str) -> None:
+def test_any_file_is_loaded_or_rejected(tmp_path_factory: Any, data: bytes, place: int, kind: str) -> None:
     folder = tmp_path_factory.mktemp("any")
     path = folder / "any"
     if kind == "tgz":
         archive(path, {"package/a.json": PROFILE})
     elif kind == "zip":
-        with zipfile.ZipFile(path, "w") as made:
-            made.writestr("package/a.json", json.dumps(PROFILE))
+        with zipfile.ZipFile(path, "w") as writer:
+            writer.writestr("package/a.json", json.dumps(PROFILE))
     else:
         path.write_text(json.dumps(PROFILE))
     before = path.read_bytes()

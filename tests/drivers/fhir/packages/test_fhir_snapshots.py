@@ -1,4 +1,4 @@
-"""Snapshots that are made here, beside those that HL7 made of the same differentials."""
+"""Our generated snapshots compared with those that HL7 generated from the same differentials."""
 
 from __future__ import annotations
 
@@ -33,44 +33,54 @@ BY_URL = ([{"type": "value", "path": "url"}], "open", False)
 
 
 def made(definitions: Iterable[Mapping[str, Any]]) -> dict[str, tuple[dict[str, Any], dict[str, Any]]]:
-    """Of each: the elements as they are made here and as they were, by their ids."""
-    known = {one["url"]: one for one in definitions}
-    maker = SnapshotMaker(lambda url: known.get(url) or STANDARD.resource(url))
-    found = {}
-    for url, one in known.items():
-        if "baseDefinition" in one and not one["abstract"]:
-            ours = reduce_structure({**one, "snapshot": {"element": maker.snapshot(one)}})
-            theirs = reduce_structure(dict(one))
-            found[url] = (by_id(ours), by_id(theirs))
-    return found
+    """Map each definition's URL to its generated and published elements, both keyed by id."""
+    by_url = {definition["url"]: definition for definition in definitions}
+    maker = SnapshotMaker(lambda url: by_url.get(url) or STANDARD.resource(url))
+    pairs = {}
+    for url, definition in by_url.items():
+        if "baseDefinition" in definition and not definition["abstract"]:
+            generated = reduce_structure({**definition, "snapshot": {"element": maker.snapshot(definition)}})
+            published = reduce_structure(dict(definition))
+            pairs[url] = (by_id(generated), by_id(published))
+    return pairs
 
 
 def by_id(structure: Mapping[str, Any]) -> dict[str, Any]:
-    return {one["id"]: plain(one) for one in structure["snapshot"]["element"]}
+    return {element["id"]: plain(element) for element in structure["snapshot"]["element"]}
 
 
 def plain(element: Mapping[str, Any]) -> dict[str, Any]:
-    """What validation sees of it."""
-    found = {name: one for name, one in element.items() if name not in {"id", "isModifier", "maxLength"}}
-    found["constraint"] = sorted(one["key"] for one in element.get("constraint", ()))
-    found["type"] = [
-        (one["code"], one.get("profile"), one.get("targetProfile")) for one in element.get("type", ())
+    """Return the parts of an element that validation uses."""
+    relevant = {
+        name: value for name, value in element.items() if name not in {"id", "isModifier", "maxLength"}
+    }
+    relevant["constraint"] = sorted(constraint["key"] for constraint in element.get("constraint", ()))
+    relevant["type"] = [
+        (type_ref["code"], type_ref.get("profile"), type_ref.get("targetProfile"))
+        for type_ref in element.get("type", ())
     ]
     slicing = element.get("slicing")
     if slicing is not None:
-        found["slicing"] = (slicing.get("discriminator"), slicing["rules"], slicing.get("ordered", False))
-        if found["slicing"] == BY_URL:  # extensions are always sliced so, whether it is said or not
-            del found["slicing"]
-    return found
+        relevant["slicing"] = (slicing.get("discriminator"), slicing["rules"], slicing.get("ordered", False))
+        if relevant["slicing"] == BY_URL:  # extensions are always sliced by URL, even if not declared
+            del relevant["slicing"]
+    return relevant
 
 
 def differences(pair: tuple[dict[str, Any], dict[str, Any]]) -> list[Any]:
-    """Slices are left out: here they have all that is said of the whole list, there only some of it."""
-    ours, theirs = ({name: one for name, one in each.items() if ":" not in name} for each in pair)
-    order = [name for name in ours if name in theirs] == [name for name in theirs if name in ours]
-    return [name for name in ours.keys() | theirs.keys() if ours.get(name) != theirs.get(name)] + [None] * (
-        not order
+    """Return the ids of differing elements.
+
+    Slices are skipped: ours inherit all constraints of the list, HL7's only some.
+    """
+    generated, published = (
+        {name: element for name, element in elements.items() if ":" not in name} for elements in pair
     )
+    order = [name for name in generated if name in published] == [
+        name for name in published if name in generated
+    ]
+    return [
+        name for name in generated.keys() | published.keys() if generated.get(name) != published.get(name)
+    ] + [None] * (not order)
 
 
 def test_us_core_has_the_same_snapshots() -> None:
@@ -79,21 +89,23 @@ def test_us_core_has_the_same_snapshots() -> None:
     resources = [
         json.loads(content) for name, content in files_of(US_CORE) if "/StructureDefinition-" in name
     ]
-    found = made(resources)
-    assert len(found) == 29
-    # Their contentReference leads to one slice of what R4 refers to as a whole
+    pairs = made(resources)
+    assert len(pairs) == 29
+    # HL7's contentReference points to one slice, where R4 refers to the whole element.
     provenance = "http://hl7.org/fhir/us/core/StructureDefinition/us-core-provenance"
-    assert {url: each for url, pair in found.items() if (each := differences(pair))} == {
+    assert {url: differing for url, pair in pairs.items() if (differing := differences(pair))} == {
         provenance: ["Provenance.entity.agent"]
     }
-    for ours, theirs in found.values():
-        slices = {name for name, one in theirs.items() if "sliceName" in one}
-        assert slices <= ours.keys()
+    for generated, published in pairs.values():
+        slices = {name for name, element in published.items() if "sliceName" in element}
+        assert slices <= generated.keys()
         for name in slices:
             for key in ("min", "max", "path", "sliceName"):
-                assert ours[name][key] == theirs[name][key]
-            fixed = {key: one for key, one in theirs[name].items() if key.startswith(("fixed", "pattern"))}
-            assert fixed.items() <= ours[name].items()
+                assert generated[name][key] == published[name][key]
+            fixed = {
+                key: value for key, value in published[name].items() if key.startswith(("fixed", "pattern"))
+            }
+            assert fixed.items() <= generated[name].items()
 
 
 @pytest.mark.interop
@@ -103,10 +115,12 @@ def test_the_standard_has_the_same_snapshots() -> None:
     different = set()
     for name, count in (("profiles-resources", 145), ("profiles-others", 44)):
         bundle = json.loads((folder / f"{name}.json").read_text())
-        resources = [one["resource"] for one in bundle["entry"]]
-        found = made(one for one in resources if one["resourceType"] == "StructureDefinition")
-        assert len(found) >= count
-        different |= {url.removeprefix(CORE) for url, pair in found.items() if differences(pair)}
+        resources = [entry["resource"] for entry in bundle["entry"]]
+        pairs = made(
+            definition for definition in resources if definition["resourceType"] == "StructureDefinition"
+        )
+        assert len(pairs) >= count
+        different |= {url.removeprefix(CORE) for url, pair in pairs.items() if differences(pair)}
     assert different == KNOWN.keys()
 
 
@@ -123,12 +137,12 @@ def snapshot(*changes: dict[str, Any], **more: Any) -> dict[str, Any]:
     elements = SnapshotMaker(
         lambda url: definition if url == "http://x.org/p" else STANDARD.resource(url)
     ).snapshot(definition)
-    return {one["id"]: one for one in elements}
+    return {element["id"]: element for element in elements}
 
 
-def test_a_differential_without_ids_says_the_same() -> None:
+def test_differential_without_ids_gives_the_same_snapshot() -> None:
     slicing = {"discriminator": [{"type": "value", "path": "code"}], "rules": "open"}
-    found = snapshot(
+    result = snapshot(
         {"path": "Observation.component", "slicing": slicing},
         {"path": "Observation.component", "sliceName": "a", "min": 1},
         {"path": "Observation.component.code", "patternCodeableConcept": {"text": "a"}},
@@ -137,33 +151,33 @@ def test_a_differential_without_ids_says_the_same() -> None:
         {"path": "Observation.component.valueQuantity.code", "fixedCode": "g"},
         {"path": "Observation.status", "fixedCode": "final"},
     )  # fmt: skip
-    assert found["Observation.component:a.code"]["patternCodeableConcept"] == {"text": "a"}
-    assert "patternCodeableConcept" not in found["Observation.component:b.code"]
-    assert "patternCodeableConcept" not in found["Observation.component.code"]
-    assert found["Observation.component:b.value[x]:valueQuantity.code"]["fixedCode"] == "g"
-    assert found["Observation.status"]["fixedCode"] == "final"
+    assert result["Observation.component:a.code"]["patternCodeableConcept"] == {"text": "a"}
+    assert "patternCodeableConcept" not in result["Observation.component:b.code"]
+    assert "patternCodeableConcept" not in result["Observation.component.code"]
+    assert result["Observation.component:b.value[x]:valueQuantity.code"]["fixedCode"] == "g"
+    assert result["Observation.status"]["fixedCode"] == "final"
 
 
-def test_elements_that_refer_to_others_can_be_changed() -> None:
-    found = snapshot(
+def test_elements_with_content_reference_can_be_constrained() -> None:
+    result = snapshot(
         {"path": "Questionnaire.item.item.linkId", "maxLength": 5},
         type="Questionnaire",
         baseDefinition=f"{CORE}Questionnaire",
     )
-    assert found["Questionnaire.item.item.linkId"]["maxLength"] == 5
-    assert "maxLength" not in found["Questionnaire.item.linkId"]
-    assert found["Questionnaire.item.item.item"]["contentReference"] == "#Questionnaire.item"
+    assert result["Questionnaire.item.item.linkId"]["maxLength"] == 5
+    assert "maxLength" not in result["Questionnaire.item.linkId"]
+    assert result["Questionnaire.item.item.item"]["contentReference"] == "#Questionnaire.item"
 
 
-def test_an_extension_that_is_missing_costs_only_its_own_rules() -> None:
+def test_missing_extension_loses_only_its_own_rules() -> None:
     kind = [{"code": "Extension", "profile": ["http://y.org/e"]}]
-    found = snapshot(
+    result = snapshot(
         {"path": "Observation.extension", "sliceName": "e", "type": kind},
         {"path": "Observation.extension.value[x]", "id": "Observation.extension:e.value[x]", "min": 1},
         {"path": "Observation.status", "fixedCode": "final"},
     )
-    assert found["Observation.extension:e.value[x]"]["min"] == 1
-    assert found["Observation.status"]["fixedCode"] == "final"
+    assert result["Observation.extension:e.value[x]"]["min"] == 1
+    assert result["Observation.status"]["fixedCode"] == "final"
 
 
 @pytest.mark.parametrize(
@@ -172,13 +186,13 @@ def test_an_extension_that_is_missing_costs_only_its_own_rules() -> None:
         ([{"path": "Observation.colour"}], {}, "found Observation.colour, expected an element"),
         ([{"path": "Observation.status.x.y"}], {}, "found Observation.status.x.y, expected an element"),
         ([], {"baseDefinition": "http://x.org/p"}, "http://x.org/p derives from itself"),
-        ([], {"baseDefinition": "http://x.org/q"}, "found no definition http://x.org/q, expected"),
-        ([{}], {}, "http://x.org/p is no definition that can be used: found no 'path'"),
+        ([], {"baseDefinition": "http://x.org/q"}, "no package contains the definition http://x.org/q"),
+        ([{}], {}, "http://x.org/p is not a usable definition: missing or invalid 'path'"),
         ([{"path": "Observation.component", "sliceName": str(number)} for number in range(20_000)],
-         {}, "found more than 100000 elements"),
+         {}, "the snapshot has more than 100000 elements"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_made_is_said(changes: list[Any], more: dict[str, Any], reason: str) -> None:
+def test_snapshot_errors(changes: list[Any], more: dict[str, Any], reason: str) -> None:
     with pytest.raises(UnreadablePackage) as caught:
         snapshot(*changes, **more)
     assert reason in str(caught.value)

@@ -1,4 +1,4 @@
-"""A FHIR server on loopback that does what a test tells it: stores, refuses, and loses answers."""
+"""A scriptable FHIR server on loopback that stores resources, rejects requests and drops responses."""
 
 from __future__ import annotations
 
@@ -38,45 +38,45 @@ class Said(NamedTuple):
 
 
 CUT = Said(0)
-"""Instead of an answer: the connection is closed."""
+"""Closes the connection instead of responding."""
 
 
 class FhirServerDouble:
-    """`instead(asked)`: an answer for some requests; None: as a server of R4 does it."""
+    """An R4 server. `instead(request)` can override the response; None selects the normal behaviour."""
 
     def __init__(self, instead: Callable[[Asked], Said | None], *, knows_conditions: bool = True) -> None:
         self.instead = instead
         self.knows_conditions = knows_conditions
         self.asked: list[Asked] = []
         self.resources: dict[str, dict[str, Any]] = {}  # Type/id
-        self.cut_after: set[int] = set()  # numbers of requests that are done, and not answered
+        self.cut_after: set[int] = set()  # numbers of requests that are executed but get no response
         self.connections = 0
         self.delay: Callable[[int], Awaitable[None]] | None = None  # awaited with the number of the request
         self.port = 0
 
     def of(self, type_: str) -> list[dict[str, Any]]:
-        return [one for path, one in self.resources.items() if path.startswith(f"{type_}/")]
+        return [stored for path, stored in self.resources.items() if path.startswith(f"{type_}/")]
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
         http = h11.Connection(h11.SERVER)
         try:
-            while (asked := await self._next(http, reader)) is not None:
-                self.asked.append(asked)
+            while (request := await self._next(http, reader)) is not None:
+                self.asked.append(request)
                 if self.delay is not None:
                     await self.delay(len(self.asked))
-                said = self.instead(asked) or self.answer(asked)
-                if said is CUT or len(self.asked) in self.cut_after:
+                response = self.instead(request) or self.answer(request)
+                if response is CUT or len(self.asked) in self.cut_after:
                     break
-                data = b"" if said.body is None else json.dumps(said.body).encode()
-                headers = [("Content-Length", str(len(data))), *said.headers]
-                writer.write(http.send(h11.Response(status_code=said.status, headers=headers)))
+                data = b"" if response.body is None else json.dumps(response.body).encode()
+                headers = [("Content-Length", str(len(data))), *response.headers]
+                writer.write(http.send(h11.Response(status_code=response.status, headers=headers)))
                 writer.write(http.send(h11.Data(data=data)) + http.send(h11.EndOfMessage()))
                 if http.our_state is h11.MUST_CLOSE:
                     break
                 http.start_next_cycle()
         except ConnectionError:
-            """The gateway has closed it."""
+            """The gateway closed the connection."""
         finally:
             writer.close()
 
@@ -96,66 +96,66 @@ class FhirServerDouble:
             else:
                 return None
 
-    # As a server does it
+    # Normal server behaviour
 
-    def answer(self, asked: Asked) -> Said:
-        parts = urlsplit(asked.target)
+    def answer(self, request: Asked) -> Said:
+        parts = urlsplit(request.target)
         assert parts.path.startswith(BASE)
         path = parts.path.removeprefix(BASE).strip("/")
         if not path:
-            return self.transaction(asked.resource)
-        headers = asked.headers
+            return self.transaction(request.resource)
+        headers = request.headers
         exists, version = headers.get("if-none-exist", ""), headers.get("if-match", "")
-        if asked.method == "GET" and "/" in path:
-            found = self.resources.get(path)
-            return Said(404, outcome("not-found")) if found is None else Said(200, found)
-        if asked.method == "GET":
-            entries = [{"resource": one} for one in self.search(path, parts.query)]
+        if request.method == "GET" and "/" in path:
+            existing = self.resources.get(path)
+            return Said(404, outcome("not-found")) if existing is None else Said(200, existing)
+        if request.method == "GET":
+            entries = [{"resource": stored} for stored in self.search(path, parts.query)]
             return Said(200, {"resourceType": "Bundle", "type": "searchset", "entry": entries})
-        return self.write(asked.method, path, asked.resource, exists, version)
+        return self.write(request.method, path, request.resource, exists, version)
 
     def write(self, method: str, path: str, resource: dict[str, Any], exists: str, version: str) -> Said:
         if method == "POST":
-            found = self.search(path, exists) if exists and self.knows_conditions else []
-            if found:
-                return Said(200 if len(found) == 1 else 412)
+            matches = self.search(path, exists) if exists and self.knows_conditions else []
+            if matches:
+                return Said(200 if len(matches) == 1 else 412)
             path = f"{path}/{len(self.resources) + 1}"
-        there = self.resources.get(path)
-        number = int(there["meta"]["versionId"]) if there else 0
+        existing = self.resources.get(path)
+        number = int(existing["meta"]["versionId"]) if existing else 0
         if version and version != f'W/"{number}"':
             return Said(412, outcome("conflict"))
         meta = {**resource.get("meta", {}), "versionId": str(number + 1)}
         self.resources[path] = {**resource, "id": path.partition("/")[2], "meta": meta}
-        return Said(200 if there else 201)
+        return Said(200 if existing else 201)
 
     def search(self, type_: str, query: str) -> list[dict[str, Any]]:
-        found = self.of(type_)
+        matches = self.of(type_)
         for name, text in parse_qsl(query):
             system, _, value = text.partition("|")
             if name == "identifier":
-                found = [
-                    one
-                    for one in found
-                    if any((each.get("system"), each.get("value")) == (system, value)
-                           for each in one.get("identifier", ()))
+                matches = [
+                    stored
+                    for stored in matches
+                    if any((identifier.get("system"), identifier.get("value")) == (system, value)
+                           for identifier in stored.get("identifier", ()))
                 ]  # fmt: skip
             elif name == "_tag":
                 tag = {"system": system, "code": value}
-                found = [one for one in found if tag in one["meta"].get("tag", ())]
-        return found
+                matches = [stored for stored in matches if tag in stored["meta"].get("tag", ())]
+        return matches
 
     def transaction(self, bundle: dict[str, Any]) -> Said:
         assert bundle["type"] in {"transaction", "batch"}
         entries = []
-        for one in bundle["entry"]:
-            request = one["request"]
-            said = self.write(
-                request["method"], request["url"], one["resource"],
+        for entry in bundle["entry"]:
+            request = entry["request"]
+            response = self.write(
+                request["method"], request["url"], entry["resource"],
                 request.get("ifNoneExist", ""), request.get("ifMatch", ""),
             )  # fmt: skip
-            if said.status >= 400 and bundle["type"] == "transaction":
-                return said
-            entries.append({"response": {"status": f"{said.status} X"}})
+            if response.status >= 400 and bundle["type"] == "transaction":
+                return response
+            entries.append({"response": {"status": f"{response.status} X"}})
         return Said(200, {"resourceType": "Bundle", "type": f"{bundle['type']}-response", "entry": entries})
 
 
@@ -166,24 +166,24 @@ def outcome(code: str, text: str = "", place: str = "") -> dict[str, Any]:
 
 @asynccontextmanager
 async def serving(
-    instead: Callable[[Asked], Said | None] = lambda _asked: None,
+    instead: Callable[[Asked], Said | None] = lambda _request: None,
     *,
     knows_conditions: bool = True,
     tls: ssl.SSLContext | None = None,
     delay: Callable[[int], Awaitable[None]] | None = None,
 ) -> AsyncIterator[FhirServerDouble]:
-    one = FhirServerDouble(instead, knows_conditions=knows_conditions)
-    one.delay = delay
+    double = FhirServerDouble(instead, knows_conditions=knows_conditions)
+    double.delay = delay
     tasks: set[asyncio.Task[None]] = set()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         tasks.add(asyncio.current_task())
-        await one.serve(reader, writer)
+        await double.serve(reader, writer)
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=tls)
-    one.port = server.sockets[0].getsockname()[1]
+    double.port = server.sockets[0].getsockname()[1]
     async with server:
-        yield one
+        yield double
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -192,12 +192,12 @@ async def serving(
 
 @asynccontextmanager
 async def destination(port: int, *, scheme: str = "http", **keys: object) -> AsyncIterator[FhirDestination]:
-    words = {"driver": "fhir", "url": f"{scheme}://127.0.0.1:{port}{BASE}", "timeout": "5s", **keys}
-    one = FhirDestination(Model.model_validate(words))
+    config = {"driver": "fhir", "url": f"{scheme}://127.0.0.1:{port}{BASE}", "timeout": "5s", **keys}
+    client = FhirDestination(Model.model_validate(config))
     try:
-        yield one
+        yield client
     finally:
-        one.close()
+        client.close()
         await asyncio.sleep(0)
 
 

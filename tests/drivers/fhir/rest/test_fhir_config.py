@@ -1,4 +1,4 @@
-"""Addresses and keys of FHIR servers as people write them."""
+"""FHIR server URLs and settings as users write them."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ SAMPLE = Path(__file__).parents[4] / "drivers" / "fhir" / "sample.yaml"
     ],
 )
 def test_addresses(written: str, read: str, authority: str) -> None:
-    found = read_address(written)
-    assert (str(found), found.authority) == (read, authority)
+    address = read_address(written)
+    assert (str(address), address.authority) == (read, authority)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_addresses(written: str, read: str, authority: str) -> None:
         7,
     ],
 )
-def test_what_is_no_address(written: object) -> None:
+def test_invalid_url_is_rejected(written: object) -> None:
     with pytest.raises(ValidationError, match=r"expected|client"):
         FhirDestination.model_validate({"driver": "fhir", "url": written})
 
@@ -60,24 +60,24 @@ def test_what_is_no_address(written: object) -> None:
         ({"cert": "c"}, ()),
     ],
 )
-def test_a_login_that_cannot_work_is_named(keys: dict, place: tuple[str, ...]) -> None:
-    words = {"driver": "fhir", "url": "https://fhir.example/r4", **keys}
-    (problem,) = FhirDestination.model_validate(words).problems()
+def test_unusable_login_settings_are_reported(keys: dict, place: tuple[str, ...]) -> None:
+    config = {"driver": "fhir", "url": "https://fhir.example/r4", **keys}
+    (problem,) = FhirDestination.model_validate(config).problems()
     assert problem.path == place
 
 
 def test_one_type_and_one_scope_need_no_list() -> None:
-    words = {"driver": "fhir", "listen": "0.0.0.0", "cert": "c", "key_file": "k", "issuer": "https://login.example",
+    config = {"driver": "fhir", "listen": "0.0.0.0", "cert": "c", "key_file": "k", "issuer": "https://login.example",
              "audience": "x", "write": "Observation"}  # fmt: skip
-    source = FhirSource.model_validate(words)
+    source = FhirSource.model_validate(config)
     assert (source.write, list(source.problems())) == (("Observation",), [])
-    (problem,) = FhirSource.model_validate({**words, "issuer": "http://login.example"}).problems()
+    (problem,) = FhirSource.model_validate({**config, "issuer": "http://login.example"}).problems()
     assert problem.path == ("issuer",)
-    words = {"driver": "fhir", "url": "https://fhir.example", "scopes": "system/*.write system/*.read"}
-    assert FhirDestination.model_validate(words).scopes == ("system/*.write system/*.read",)
+    config = {"driver": "fhir", "url": "https://fhir.example", "scopes": "system/*.write system/*.read"}
+    assert FhirDestination.model_validate(config).scopes == ("system/*.write system/*.read",)
 
 
-def test_the_sample_is_sound(tmp_path: Path) -> None:
+def test_sample_is_valid(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SAMPLE.read_text())
     key = tmp_path / "emr.key"
     key.touch(mode=0o600)

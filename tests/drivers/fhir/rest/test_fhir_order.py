@@ -17,12 +17,12 @@ from tests.features.documents.sending_rig import sending
 
 
 def transaction(*patients: str) -> bytes:
-    """Each patient is a string of one-letter numbers."""
+    """Return a transaction. Each patient is a string of one-letter identifiers."""
     entries = [
         {
             "resource": {
                 "resourceType": "Patient",
-                "identifier": [{"system": "urn:mrn", "value": one} for one in numbers],
+                "identifier": [{"system": "urn:mrn", "value": number} for number in numbers],
             },
             "request": {"method": "PUT", "url": f"Patient?identifier=urn:mrn|{numbers[0]}"},
             "update": {"merge": "true"},
@@ -47,7 +47,7 @@ def send(texts: list[str], work, *, delay_s: float = 0):
 
 
 async def answer(peer, text: str) -> list[str]:
-    """Return what is under way after this document was accepted."""
+    """Accept this document and return those still in flight."""
     peer.open[text].set_result(None)
     await asyncio.sleep(1)
     return sorted(peer.open)
@@ -64,7 +64,7 @@ def test_other_patients_and_plain_resources_pass_a_waiting_transaction() -> None
 
 
 @pytest.mark.parametrize("both", ["b+a2", "ba2"])
-def test_numbers_that_came_together_are_one_patient(both: str) -> None:
+def test_linked_identifiers_count_as_one_patient(both: str) -> None:
     texts = ["a1", both, "a3", "b4", "a5"]
 
     async def work(_sender, _bench, peer) -> None:

@@ -1,4 +1,4 @@
-"""Tokens: those that the gateway fetches and shows, and those that it is shown."""
+"""Tokens that the gateway fetches and presents, and tokens that it verifies."""
 
 from __future__ import annotations
 
@@ -38,15 +38,15 @@ KEYS = {"ES384": ec.generate_private_key(ec.SECP384R1()), "RS384": rsa.generate_
 
 
 @pytest.mark.parametrize("algorithm", KEYS)
-def test_another_library_reads_our_tokens_and_we_read_its(algorithm: str) -> None:
+def test_tokens_interoperate_with_another_library(algorithm: str) -> None:
     key = read_private_key(pem(KEYS[algorithm]))
     jwk = public_jwk(key, kid="k1")
-    theirs = KeySet.import_key_set({"keys": [jwk]})
-    found = other_jwt.decode(sign(CLAIMS, key, kid="k1"), theirs, algorithms=[algorithm])
-    assert found.claims == CLAIMS
-    assert found.header == {"alg": algorithm, "typ": "JWT", "kid": "k1"}
-    own = (ECKey if algorithm == "ES384" else RSAKey).import_key(pem(KEYS[algorithm]))
-    token = other_jwt.encode({"alg": algorithm, "kid": "k1"}, CLAIMS, own, algorithms=[algorithm])
+    key_set = KeySet.import_key_set({"keys": [jwk]})
+    decoded = other_jwt.decode(sign(CLAIMS, key, kid="k1"), key_set, algorithms=[algorithm])
+    assert decoded.claims == CLAIMS
+    assert decoded.header == {"alg": algorithm, "typ": "JWT", "kid": "k1"}
+    imported = (ECKey if algorithm == "ES384" else RSAKey).import_key(pem(KEYS[algorithm]))
+    token = other_jwt.encode({"alg": algorithm, "kid": "k1"}, CLAIMS, imported, algorithms=[algorithm])
     assert verifier(jwk).verify(token, NOW_S) == CLAIMS
 
 
@@ -59,22 +59,22 @@ def verifier(*jwks: dict[str, str]) -> TokenVerifier:
     [
         ({"iss": "https://other.example"}, "another issuer"),
         ({"aud": ["https://other.example"]}, "another audience"),
-        ({"exp": NOW_S - 61}, "run out"),
+        ({"exp": NOW_S - 61}, "expired"),
         ({"exp": "tomorrow"}, "no time"),
-        ({"exp": None}, "how long"),
-        ({"nbf": NOW_S + 61}, "not hold yet"),
+        ({"exp": None}, "no expiry time"),
+        ({"nbf": NOW_S + 61}, "not valid yet"),
     ],
 )
-def test_claims_that_do_not_fit_are_refused(changed: dict, reason: str) -> None:
+def test_invalid_claims_are_rejected(changed: dict, reason: str) -> None:
     key = KEYS["ES384"]
-    one = verifier(public_jwk(key, kid="k1"))
+    checker = verifier(public_jwk(key, kid="k1"))
     with pytest.raises(TokenRefused, match=reason):
-        one.verify(sign({**CLAIMS, **changed}, key, kid="k1"), NOW_S)
+        checker.verify(sign({**CLAIMS, **changed}, key, kid="k1"), NOW_S)
 
 
-def test_only_a_key_of_the_issuer_counts_and_only_with_its_own_algorithm() -> None:
+def test_only_issuer_key_with_its_algorithm_is_accepted() -> None:
     key, jwk = KEYS["RS384"], public_jwk(KEYS["RS384"], kid="k1")
-    one = verifier(jwk)
+    checker = verifier(jwk)
     good = sign(CLAIMS, key, kid="k1")
     head, claims, signature = good.split(".")
     forged = [
@@ -86,20 +86,20 @@ def test_only_a_key_of_the_issuer_counts_and_only_with_its_own_algorithm() -> No
         f"{head}.{claims[:-4]}AAAA.{signature}",
         "a.b.c", "..", "é.é.é", "x" * 20_000,
     ]  # fmt: skip
-    assert one.verify(good, NOW_S) == CLAIMS
+    assert checker.verify(good, NOW_S) == CLAIMS
     for token in forged:
         with pytest.raises(TokenRefused):
-            one.verify(token, NOW_S)
+            checker.verify(token, NOW_S)
 
 
 @pytest.mark.parametrize("data", [b"", b"secret", pem(ec.generate_private_key(ec.SECP256R1()))])
-def test_keys_that_smart_does_not_know_are_named(data: bytes) -> None:
+def test_keys_unsupported_by_smart_are_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="expected one"):
         read_private_key(data)
 
 
 class AuthorizationServer:
-    """Gives tokens T1, T2 …, each for `life_s`, and says where as SMART does it."""
+    """Issues tokens T1, T2 … that last `life_s`, and publishes its endpoint as SMART specifies."""
 
     def __init__(self, life_s: float = 300) -> None:
         self.life_s = life_s
@@ -107,15 +107,15 @@ class AuthorizationServer:
         self.taken: set[str] = set()
         self.port = 0
 
-    def answer(self, asked: Asked) -> Said | None:
-        if asked.target.endswith("/.well-known/smart-configuration"):
+    def answer(self, request: Asked) -> Said | None:
+        if request.target.endswith("/.well-known/smart-configuration"):
             return Said(200, {"token_endpoint": f"https://127.0.0.1:{self.port}/token"})
-        if asked.target == "/token":
-            self.asked.append(asked)
+        if request.target == "/token":
+            self.asked.append(request)
             token = f"T{len(self.asked)}"
             self.taken.add(token)
             return Said(200, {"access_token": token, "token_type": "Bearer", "expires_in": self.life_s})
-        bearer = asked.headers["authorization"].removeprefix("Bearer ")
+        bearer = request.headers["authorization"].removeprefix("Bearer ")
         return None if bearer in self.taken else Said(401)
 
 
@@ -127,7 +127,8 @@ def authority(tmp_path: Path) -> Authority:
 def tls(authority: Authority) -> dict[str, object]:
     cert, key = authority.issue("server")
     own_cert, own_key = authority.issue("gateway")
-    context = server_context(TlsFiles(ca=authority.file, cert=cert, key_file=key))  # wants a certificate
+    # requires a client certificate
+    context = server_context(TlsFiles(ca=authority.file, cert=cert, key_file=key))
     return {
         "context": context,
         "keys": {"ca": str(authority.file), "cert": str(own_cert), "key_file": str(own_key)},
@@ -136,30 +137,30 @@ def tls(authority: Authority) -> dict[str, object]:
 
 @pytest.mark.parametrize("algorithm", KEYS)
 def test_smart_backend_services(algorithm: str, authority: Authority, tmp_path: Path) -> None:
-    """The assertion is for one use, short, and signed with the registered key; the token is used again."""
-    key, made = KEYS[algorithm], tls(authority)
+    """The assertion is single-use, short-lived and signed with the registered key. The token is reused."""
+    key, tls_setup = KEYS[algorithm], tls(authority)
     file = tmp_path / "signing.pem"
     file.write_bytes(pem(key))
     login = AuthorizationServer()
 
     async def work() -> None:
         async with (
-            serving(login.answer, tls=made["context"]) as server,
+            serving(login.answer, tls=tls_setup["context"]) as server,
             destination(server.port, scheme="https", client="gw1", signing_key=str(file), key_id="k1",
-                        scopes=["system/Observation.write"], **made["keys"]) as one,
+                        scopes=["system/Observation.write"], **tls_setup["keys"]) as client,
         ):  # fmt: skip
             login.port = server.port
             for number in range(3):
-                assert await one.send(outgoing(observation(number), number)) is None
+                assert await client.send(outgoing(observation(number), number)) is None
             assert len(server.of("Observation")) == 3
-            login.taken.clear()  # the server forgets its tokens
-            assert await one.send(outgoing(observation(4), 4)) is None
+            login.taken.clear()  # the server invalidates its tokens
+            assert await client.send(outgoing(observation(4), 4)) is None
 
     asyncio.run(work())
     keys = KeySet.import_key_set({"keys": [public_jwk(key, kid="k1")]})
     seen = set()
-    for asked in login.asked:
-        form = dict(parse_qsl(asked.body.decode()))
+    for request in login.asked:
+        form = dict(parse_qsl(request.body.decode()))
         assert form["grant_type"] == "client_credentials"
         assert form["scope"] == "system/Observation.write"
         assert form["client_assertion_type"] == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
@@ -171,27 +172,27 @@ def test_smart_backend_services(algorithm: str, authority: Authority, tmp_path: 
     assert len(seen) == len(login.asked) == 2
 
 
-def test_a_token_is_renewed_before_it_ends_and_is_in_no_log(
+def test_token_is_renewed_before_expiry_and_never_logged(
     authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    made, file = tls(authority), tmp_path / "secret"
+    tls_setup, file = tls(authority), tmp_path / "secret"
     file.write_text("s3cret/+ä\n")
     login = AuthorizationServer(life_s=0.3)
     caplog.set_level(logging.DEBUG)
 
     async def work() -> None:
         async with (
-            serving(login.answer, tls=made["context"]) as server,
+            serving(login.answer, tls=tls_setup["context"]) as server,
             destination(server.port, scheme="https", client="g:w", secret_file=str(file),
-                        token_url=f"https://127.0.0.1:{server.port}/token", **made["keys"]) as one,
+                        token_url=f"https://127.0.0.1:{server.port}/token", **tls_setup["keys"]) as client,
         ):  # fmt: skip
             for number in range(2):
-                assert await one.send(outgoing(observation(number), number)) is None
+                assert await client.send(outgoing(observation(number), number)) is None
                 await asyncio.sleep(0.3)
-            assert [asked.headers["authorization"] for asked in login.asked] == [
+            assert [request.headers["authorization"] for request in login.asked] == [
                 "Basic ZyUzQXc6czNjcmV0JTJGJTJCJUMzJUE0"  # both percent-encoded, RFC 6749, 2.3.1
             ] * 2
-            assert {asked.headers.get("authorization") for asked in server.asked if BASE in asked.target} == {
+            assert {request.headers.get("authorization") for request in server.asked if BASE in request.target} == {
                 "Bearer T1", "Bearer T2"
             }  # fmt: skip
 
@@ -203,40 +204,40 @@ def test_a_token_is_renewed_before_it_ends_and_is_in_no_log(
     ("said", "reason"),
     [
         (Said(401, {"error": "invalid_client", "error_description": "unknown"}), "invalid_client: unknown"),
-        (Said(200, {"access_token": "a b", "token_type": "Bearer"}), "found none"),
+        (Said(200, {"access_token": "a b", "token_type": "Bearer"}), "no valid access_token"),
         (Said(200, {"access_token": "T", "token_type": "mac"}), "expected Bearer"),
         (Said(302, None, (("Location", "https://elsewhere.example/token"),)), "302 Found"),
-        (Said(200, "no object"), "found none"),
+        (Said(200, "no object"), "no valid access_token"),
     ],
 )
-def test_why_there_is_no_token(said: Said, reason: str, authority: Authority, tmp_path: Path) -> None:
-    made, file = tls(authority), tmp_path / "secret"
+def test_token_errors_give_the_reason(said: Said, reason: str, authority: Authority, tmp_path: Path) -> None:
+    tls_setup, file = tls(authority), tmp_path / "secret"
     file.write_text("secret")
 
     async def work() -> None:
         async with (
-            serving(lambda _: said, tls=made["context"]) as server,
+            serving(lambda _: said, tls=tls_setup["context"]) as server,
             destination(server.port, scheme="https", client="gw1", secret_file=str(file),
-                        token_url=f"https://127.0.0.1:{server.port}/token", **made["keys"]) as one,
+                        token_url=f"https://127.0.0.1:{server.port}/token", **tls_setup["keys"]) as client,
         ):  # fmt: skip
             with pytest.raises(LinkError, match=reason):
-                await one.send(outgoing(observation(1)))
+                await client.send(outgoing(observation(1)))
 
     asyncio.run(work())
 
 
-def test_a_server_with_another_certificate_gets_nothing(authority: Authority, tmp_path: Path) -> None:
-    made = tls(authority)
+def test_untrusted_server_receives_nothing(authority: Authority, tmp_path: Path) -> None:
+    tls_setup = tls(authority)
     (tmp_path / "b").mkdir()
     other = Authority(tmp_path / "b", "other")
 
     async def work() -> None:
         async with (
-            serving(tls=made["context"]) as server,
-            destination(server.port, scheme="https", ca=str(other.file)) as one,
+            serving(tls=tls_setup["context"]) as server,
+            destination(server.port, scheme="https", ca=str(other.file)) as client,
         ):
-            with pytest.raises(LinkError, match="certificate refused"):
-                await one.send(outgoing(observation(1)))
+            with pytest.raises(LinkError, match="certificate rejected"):
+                await client.send(outgoing(observation(1)))
             assert not server.asked
 
     asyncio.run(work())

@@ -45,7 +45,7 @@ class Records(MemoryServer):
     def send(self, *bundles: Any) -> list[str | None]:
         async def work() -> list[str | None]:
             async with serving(self.answer) as server, destination(server.port, timeout="60s") as client:
-                return [await client.send(outgoing(one, number)) for number, one in enumerate(bundles)]
+                return [await client.send(outgoing(item, number)) for number, item in enumerate(bundles)]
 
         return asyncio.run(work())
 
@@ -55,10 +55,10 @@ class Records(MemoryServer):
     def valid(self) -> list[str]:
         """Return `patient value status` of each result that is not withdrawn."""
         return sorted(
-            f"{self.resources[one['subject']['reference']]['identifier'][0]['value']} "
-            f"{one.get('valueString')} {one['status']}"
-            for one in self.of("Observation")
-            if one["status"] != WRONG
+            f"{self.resources[observation['subject']['reference']]['identifier'][0]['value']} "
+            f"{observation.get('valueString')} {observation['status']}"
+            for observation in self.of("Observation")
+            if observation["status"] != WRONG
         )
 
     def reports(self) -> list[list[str | None]]:
@@ -72,5 +72,8 @@ class Records(MemoryServer):
 def after(*bundles: Any) -> Records:
     records = Records()
     assert records.send(*bundles) == [None] * len(bundles)
-    assert [errors_in(json.dumps(one).encode()) for one in records.of("Observation")[:1]] in ([], [[]])
+    assert [errors_in(json.dumps(observation).encode()) for observation in records.of("Observation")[:1]] in (
+        [],
+        [[]],
+    )
     return records

@@ -24,8 +24,8 @@ def order(minute: int, *lines: str) -> Any:
 def test_a_corrected_report_can_add_a_point_to_a_series() -> None:
     records = after(oru(point("1", "F", MONDAY)), oru(point("2", "F", MONDAY_LATER), obr=CORRECTED))
     assert records.valid() == ["A 1 final", "A 2 final"]
-    (refusal,) = records.send(oru(point("2", "F", FRIDAY), obr=CORRECTED))
-    assert "not marked as corrected" in str(refusal)
+    (rejection,) = records.send(oru(point("2", "F", FRIDAY), obr=CORRECTED))
+    assert "not marked as corrected" in str(rejection)
 
 
 def test_an_unmarked_result_moves_with_its_corrected_report() -> None:
@@ -39,9 +39,9 @@ def test_a_reused_number_that_starts_with_a_correction_is_a_new_result(first: st
     assert records.reports() == [["1"], ["2"]]
 
 
-def test_a_distant_correction_with_the_same_value_is_set_aside() -> None:
-    (refusal,) = after(oru(obx("1"))).send(oru(obx("1", "C"), at=JUNE))
-    assert "more than 7 days" in str(refusal)
+def test_distant_correction_with_same_value_is_dead_lettered() -> None:
+    (rejection,) = after(oru(obx("1"))).send(oru(obx("1", "C"), at=JUNE))
+    assert "more than 7 days" in str(rejection)
 
 
 @pytest.mark.parametrize(
@@ -62,10 +62,10 @@ def test_an_older_message_does_not_undo_a_newer_one(
     assert after(oru(obx("new", newer), obr={25: report}, sent=5), oru(obx("old", older))).valid() == expected
 
 
-def test_an_original_after_its_corrected_time_is_set_aside() -> None:
+def test_original_after_its_corrected_time_is_dead_lettered() -> None:
     correction = oru(obx("2", "C"), at=MONDAY_LATER, sent=5)
-    (refusal,) = after(correction).send(oru(obx("1")))
-    assert "original has not arrived" in str(refusal)
+    (rejection,) = after(correction).send(oru(obx("1")))
+    assert "original has not arrived" in str(rejection)
     records = after(oru(obx("0"), at=MONDAY_LATER), correction, oru(obx("1")))
     assert records.valid() == ["A 1 final", "A 2 corrected"]
 
@@ -73,7 +73,7 @@ def test_an_original_after_its_corrected_time_is_set_aside() -> None:
 @pytest.mark.parametrize("service", [[], ["OBR|1|P1||E"]])
 def test_an_older_order_does_not_undo_its_cancellation(service: list[str]) -> None:
     records = after(order(5, "ORC|CA|P1", *service), order(0, "ORC|NW|P1", "OBR|1|P1||E"))
-    assert {one["status"] for one in records.of("ServiceRequest")} == {"revoked"}
+    assert {request["status"] for request in records.of("ServiceRequest")} == {"revoked"}
 
 
 def test_a_legacy_series_without_times_is_corrected_only_where_the_point_is_known() -> None:
@@ -93,9 +93,9 @@ def test_a_time_that_is_added_on_the_server_resolves_a_legacy_series() -> None:
 
 
 @pytest.mark.parametrize("status", ["F", "C"])
-def test_another_value_for_a_legacy_result_with_only_a_date_is_set_aside(status: str) -> None:
-    (refusal,) = after(oru(obx("1", status), at=DAY, old=True)).send(oru(obx("2")))
-    assert "without a time of day" in str(refusal)
+def test_new_value_for_date_only_legacy_result_is_dead_lettered(status: str) -> None:
+    (rejection,) = after(oru(obx("1", status), at=DAY, old=True)).send(oru(obx("2")))
+    assert "without a time of day" in str(rejection)
 
 
 def test_the_original_does_not_undo_a_legacy_correction() -> None:
@@ -119,6 +119,6 @@ def test_a_correction_may_add_or_omit_the_first_sub_id(
 
 
 @pytest.mark.parametrize(("at", "status"), [(MONDAY, "cancelled"), ("", "cancelled"), (FRIDAY, "final")])
-def test_a_cancelled_report_without_results_cancels_its_own(at: str, status: str) -> None:
+def test_cancelled_report_without_results_cancels_its_earlier_results(at: str, status: str) -> None:
     records = after(oru(obx("1"), obx("2", code="NA")), oru(at=at, obr={25: "X"}, sent=1))
     assert records.valid() == [f"A 1 {status}", f"A 2 {status}"]

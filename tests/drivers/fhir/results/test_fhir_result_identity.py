@@ -36,9 +36,9 @@ def merge(old: str, new: str, event: str = "A40") -> Any:
 
 def test_the_transaction_alone_separates_patients_and_times() -> None:
     def identities(**message: Any) -> set[str]:
-        made = oru(obx("1"), "SPM|1|S1", **message)
-        assert errors_in(json.dumps(made).encode()) == []
-        return set(conditions(made))
+        transaction = oru(obx("1"), "SPM|1|S1", **message)
+        assert errors_in(json.dumps(transaction).encode()) == []
+        return set(conditions(transaction))
 
     first = identities()
     assert not first & identities(patient="B")
@@ -82,7 +82,7 @@ def test_other_isolates_and_other_parts_of_a_report_stay() -> None:
 def test_a_status_applies_to_all_lines(old: bool, at: str, status: str, expected: list[str]) -> None:
     records = after(oru(obx("1", "P"), obx("2", "P"), old=old), oru(obx("", status), at=at))
     assert records.valid() == expected
-    assert [one["effectiveDateTime"] for one in records.of("Observation")] == [
+    assert [observation["effectiveDateTime"] for observation in records.of("Observation")] == [
         "2020-01-06T07:50:00+01:00"
     ] * 2
 
@@ -126,11 +126,11 @@ def test_a_corrected_time_moves_the_result_its_report_and_its_specimen() -> None
     assert (records.reports(), len(records.of("Specimen"))) == ([["3"], ["2"]], 2)
 
 
-def test_an_ambiguous_correction_is_set_aside_unless_its_value_decides() -> None:
+def test_ambiguous_correction_is_dead_lettered_unless_its_value_decides() -> None:
     wednesday = "202001080750+0100"
     records = after(oru(obx("1")), oru(obx("2"), at=FRIDAY))
-    (refusal,) = records.send(oru(obx("3", "C"), at=wednesday))
-    assert "found 2 earlier versions of a corrected DiagnosticReport" in str(refusal)
+    (rejection,) = records.send(oru(obx("3", "C"), at=wednesday))
+    assert "found 2 earlier versions of a corrected DiagnosticReport" in str(rejection)
     assert records.send(oru(obx("2", "C"), at=wednesday)) == [None]
     assert records.valid() == ["A 1 final", "A 2 corrected"]
 
@@ -155,13 +155,13 @@ def test_a_result_that_was_announced_without_a_time_gets_one() -> None:
 
 
 @pytest.mark.parametrize("at", [MONDAY, FRIDAY])
-def test_the_original_that_comes_again_does_not_undo_its_correction(at: str) -> None:
+def test_resent_original_does_not_undo_its_correction(at: str) -> None:
     original = oru(obx("a", more={4: "1"}), obx("b", more={4: "2"}), "SPM|1|S1", obr={25: "F"})
     records = after(
         original, oru(obx("c", "C", more={4: "1"}), "SPM|1|S1", at=at, obr={25: "C"}, sent=5), original
     )
     assert (records.valid(), records.reports()) == (["A c corrected"], [["c"]])
-    assert [one["status"] for one in records.of("DiagnosticReport")] == ["corrected"]
+    assert [report["status"] for report in records.of("DiagnosticReport")] == ["corrected"]
 
 
 def test_a_newer_result_may_use_a_time_that_was_corrected() -> None:
@@ -187,7 +187,7 @@ def test_a_result_that_was_filed_under_both_numbers_is_corrected_once() -> None:
         oru(obx("1")), oru(obx("1"), patient="B"), merge("A", "B"), oru(obx("2", "C"), patient="B")
     )
     assert records.valid() == ["B 2 corrected"]
-    assert [one["status"] for one in records.of("DiagnosticReport")] == [WRONG, "unknown"]
+    assert [report["status"] for report in records.of("DiagnosticReport")] == [WRONG, "unknown"]
 
 
 def test_a_legacy_result_is_not_taken_by_another_patient_or_time() -> None:
@@ -215,7 +215,7 @@ def test_the_legacy_map_of_these_tests_writes_the_released_identifiers() -> None
     ((case, _),) = load_document_map(Path(f"{LEGACY}.yaml")).cases
     written = bundle(LEGACY, *case.given)["entry"][1:]
     expected = case.expect[0].payload["entry"][1:]
-    assert [one["request"]["url"] for one in written] == [one["request"]["url"] for one in expected]
+    assert [entry["request"]["url"] for entry in written] == [entry["request"]["url"] for entry in expected]
 
 
 def test_a_concurrent_change_of_a_result_survives() -> None:
@@ -224,17 +224,19 @@ def test_a_concurrent_change_of_a_result_survives() -> None:
     changed = {**stored, "method": {"text": "theirs"}}
     records.before_write.append(lambda: records.store(changed, f"Observation/{stored['id']}"))
     assert records.send(oru(obx("2", "C"))) == [None]
-    assert [(one["valueString"], one["method"]) for one in records.of("Observation")] == [
-        ("2", {"text": "theirs"})
-    ]
+    assert [
+        (observation["valueString"], observation["method"]) for observation in records.of("Observation")
+    ] == [("2", {"text": "theirs"})]
 
 
-def test_the_gateways_own_server_supersedes_too(tmp_path: Path) -> None:
+def test_built_in_server_also_supersedes_results(tmp_path: Path) -> None:
     history = oru(obx("a"), obx("b"), old=True), merge("A", "B"), oru(obx("c", "C"), patient="B", at=FRIDAY)
-    refusals, store = kept(tmp_path, *history, oru(obx("d", "C"), patient="B", at=MONDAY_LATER))
-    results = sorted((one["valueString"], one["status"]) for one in found(store, "Observation"))
+    rejections, store = kept(tmp_path, *history, oru(obx("d", "C"), patient="B", at=MONDAY_LATER))
+    results = sorted(
+        (observation["valueString"], observation["status"]) for observation in found(store, "Observation")
+    )
     store.close()
-    assert (refusals, results) == ([None] * 4, [("b", WRONG), ("d", "corrected")])
+    assert (rejections, results) == ([None] * 4, [("b", WRONG), ("d", "corrected")])
 
 
 @pytest.mark.parametrize("old", [False, True])
@@ -252,8 +254,8 @@ def test_a_cancellation_revokes_the_order_of_its_patient(
     new = ["ORC|NW|P1", "OBR|1|P1||E^Electrolytes", "ORC|NW|P1", "OBR|2|P1||G^Glucose"]
     first = bundle(LEGACY, header("ORM^O01"), "PID|||A^^^CLINIC", *new) if old else orm(*new)
     orders = after(first, orm(*new[:2], patient="B"), orm(*lines)).of("ServiceRequest")
-    assert [one["status"] for one in orders] == expected
-    assert [one["code"]["coding"][0]["code"] for one in orders] == ["E", "G", "E"]
+    assert [order["status"] for order in orders] == expected
+    assert [order["code"]["coding"][0]["code"] for order in orders] == ["E", "G", "E"]
 
 
 @pytest.mark.parametrize(

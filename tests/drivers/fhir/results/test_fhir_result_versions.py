@@ -22,7 +22,7 @@ def test_panels_of_different_isolates_are_separate() -> None:
     assert after(panel(1, "R"), panel(2, "S"), panel(2, "I", "C")).reports() == [["R"], ["I"]]
 
 
-def test_a_correction_of_one_of_several_legacy_panels_is_set_aside() -> None:
+def test_correction_of_one_of_several_legacy_panels_is_dead_lettered() -> None:
     assert "OBR-26" in str(after(oru(obx("R"), obx("S"), old=True)).send(panel(2, "I", "C")))
 
 
@@ -67,7 +67,10 @@ def test_a_new_reading_that_is_marked_as_corrected_keeps_the_previous_one() -> N
 
 def test_readings_without_a_time_are_separated_by_their_message() -> None:
     messages = [oru(obx(value, more={2: "NM"}), at="", sent=n) for n, value in enumerate("122")]
-    assert [one["valueQuantity"]["value"] for one in after(*messages).of("Observation")] == [1, 2]
+    assert [observation["valueQuantity"]["value"] for observation in after(*messages).of("Observation")] == [
+        1,
+        2,
+    ]
 
 
 def test_an_observation_that_admissions_repeat_is_stored_once() -> None:
@@ -77,7 +80,7 @@ def test_an_observation_that_admissions_repeat_is_stored_once() -> None:
     ]
     records = after(*messages)
     assert records.valid() == ["A 1 final", "A 2 final"]
-    assert len({len(one["identifier"]) for one in records.of("Observation")}) == 1
+    assert len({len(observation["identifier"]) for observation in records.of("Observation")}) == 1
 
 
 @pytest.mark.parametrize("status", ["F", "R"])
@@ -85,7 +88,7 @@ def test_new_readings_are_added_to_a_legacy_one_of_the_same_day(status: str) -> 
     records = after(
         oru(obx("1", status), at="20200201", old=True), reading(1, "2", status), reading(1, "3", "C")
     )
-    assert [one["valueString"] for one in records.of("Observation")] == ["1", "3"]
+    assert [observation["valueString"] for observation in records.of("Observation")] == ["1", "3"]
     assert len(records.valid()) == 2
 
 

@@ -1,4 +1,4 @@
-"""The gateway's FHIR server on loopback, an issuer of tokens, and callers that know nothing of our code."""
+"""The gateway's FHIR server on loopback, a token issuer, and clients that use none of our code."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ KEY = ECKey.generate_key("P-384", {"kid": "k1"})
 
 
 def token(*scopes: str, key: ECKey = KEY, kid: str = "k1", **claims: object) -> str:
-    said = {
+    defaults = {
         "iss": ISSUER,
         "aud": AUDIENCE,
         "sub": "emr",
         "exp": int(time.time()) + 300,
         "scope": " ".join(scopes),
     }
-    return jwt.encode({"alg": "ES384", "kid": kid}, {**said, **claims}, key, algorithms=["ES384"])
+    return jwt.encode({"alg": "ES384", "kid": kid}, {**defaults, **claims}, key, algorithms=["ES384"])
 
 
 class Intake:
-    """What the gateway gives to a source, and what came."""
+    """A fake of the intake that the gateway gives a source. It records documents and audit entries."""
 
     def __init__(self) -> None:
         self.documents: list[dict[str, Any]] = []
@@ -52,11 +52,11 @@ class Intake:
         self.documents.append(json.loads(chunks))
 
     async def accessed(
-        self, did: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
+        self, action: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
     ) -> None:
         if isinstance(self.error, StorageError):
             raise self.error
-        self.audit.append((did, by, (*resources, *places)))
+        self.audit.append((action, by, (*resources, *places)))
 
 
 class Answered(NamedTuple):
@@ -70,7 +70,7 @@ class Answered(NamedTuple):
 
     @property
     def ids(self) -> list[str]:
-        return [one["resource"]["id"] for one in self.json.get("entry", ())]
+        return [entry["resource"]["id"] for entry in self.json.get("entry", ())]
 
 
 class Site(NamedTuple):
@@ -89,7 +89,7 @@ class Site(NamedTuple):
         bearer: str | None = "system/*.*",
         **headers: str,
     ) -> Answered:
-        """With the standard library, on a thread."""
+        """Send a request with the standard library's client, on a thread."""
         fields = {name.replace("_", "-"): value for name, value in headers.items()}
         if bearer is not None:
             fields["Authorization"] = (
@@ -105,15 +105,15 @@ class Site(NamedTuple):
         link = http.client.HTTPSConnection("127.0.0.1", self.port, context=context, timeout=patience(10))
         try:
             link.request(method, path if path.startswith("/") else f"/fhir/{path}", body, headers)
-            found = link.getresponse()
-            fields = {name.lower(): value for name, value in found.getheaders()}
-            return Answered(found.status, fields, found.read())
+            response = link.getresponse()
+            fields = {name.lower(): value for name, value in response.getheaders()}
+            return Answered(response.status, fields, response.read())
         finally:
             link.close()
 
 
 def source_keys(folder: Path, **keys: object) -> dict[str, object]:
-    """Files and words of a source."""
+    """Create the files that a source needs and return its settings."""
     authority = Authority(folder, "ca")
     cert, key = authority.issue("gateway")
     jwks = folder / "jwks.json"
@@ -125,7 +125,7 @@ def source_keys(folder: Path, **keys: object) -> dict[str, object]:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """The test's own limit ends it."""
+    """Wait until `condition` holds. Only the test's timeout limits the wait."""
     while True:
         if condition():
             return

@@ -15,17 +15,17 @@ from tests.drivers.fhir.rest.fhir_servers import outgoing
 
 def kept(folder: Path, *resources: object, numbers: str = "") -> tuple[list[str | None], ResourceStore]:
     async def work() -> list[str | None]:
-        one = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        one.store_in(folder)
+        client = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
+        client.store_in(folder)
         try:
             documents = zip(resources, numbers or range(len(resources)), strict=True)
-            return [await one.send(outgoing(resource, int(number))) for resource, number in documents]
+            return [await client.send(outgoing(resource, int(number))) for resource, number in documents]
         finally:
-            one.close()
+            client.close()
 
     return asyncio.run(work()), ResourceStore(folder / "fhir")
 
 
 def found(store: ResourceStore, type_: str) -> list[dict]:
     page = store.search(read_query(type_, "", is_lenient=False))
-    return [read_json(one.content) for one in page.resources]
+    return [read_json(stored.content) for stored in page.resources]

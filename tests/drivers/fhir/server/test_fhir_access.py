@@ -1,4 +1,4 @@
-"""The keys of an issuer: found where it says, asked again when it has new ones, used while it is away."""
+"""An issuer's keys are discovered, fetched again after rotation, and cached while the issuer is down."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NEW = ECKey.generate_key("P-384", {"kid": "k2"})
 
 
 class Clock(SystemClock):
-    """Runs ahead."""
+    """A clock that can be advanced."""
 
     ahead_ns = 0
 
@@ -31,10 +31,10 @@ class Clock(SystemClock):
 
 
 class Issuer:
-    """Says where its keys are, as OpenID Connect or RFC 8414 has it."""
+    """An issuer that publishes the URL of its keys as in OpenID Connect or RFC 8414."""
 
-    def __init__(self, place: str = "openid-configuration") -> None:
-        self.place, self.port, self.keys, self.asked = place, 0, [KEY], 0
+    def __init__(self, well_known: str = "openid-configuration") -> None:
+        self.place, self.port, self.keys, self.asked = well_known, 0, [KEY], 0
         self.is_away = False
         self.scheme = "https"
 
@@ -42,13 +42,13 @@ class Issuer:
     def url(self) -> str:
         return f"https://127.0.0.1:{self.port}/realm"
 
-    def answer(self, asked: Asked) -> Said:
+    def answer(self, request: Asked) -> Said:
         self.asked += 1
         if self.is_away:
             return Said(503)
-        if asked.target == f"/realm/.well-known/{self.place}":
+        if request.target == f"/realm/.well-known/{self.place}":
             return Said(200, {"issuer": self.url, "jwks_uri": f"{self.scheme}://127.0.0.1:{self.port}/keys"})
-        return Said(200, KeySet(self.keys).as_dict(private=False)) if asked.target == "/keys" else Said(404)
+        return Said(200, KeySet(self.keys).as_dict(private=False)) if request.target == "/keys" else Said(404)
 
 
 def access(issuer: Issuer, folder: Path, clock: Clock) -> AccessControl:
@@ -58,7 +58,7 @@ def access(issuer: Issuer, folder: Path, clock: Clock) -> AccessControl:
 
 
 @pytest.mark.parametrize("place", ["openid-configuration", "oauth-authorization-server"])
-def test_keys_are_found_and_asked_again_for_a_new_one(place: str, tmp_path: Path) -> None:
+def test_keys_are_discovered_and_refetched_for_unknown_key_id(place: str, tmp_path: Path) -> None:
     authority, issuer, clock = Authority(tmp_path, "ca"), Issuer(place), Clock()
     cert, key = authority.issue("issuer")
     context = server_context(TlsFiles(cert=cert, key_file=key), takes_anybody=True)
@@ -66,27 +66,28 @@ def test_keys_are_found_and_asked_again_for_a_new_one(place: str, tmp_path: Path
     async def work() -> None:
         async with serving(issuer.answer, tls=context) as server:
             issuer.port = server.port
-            one = access(issuer, tmp_path, clock)
+            control = access(issuer, tmp_path, clock)
             good = f"Bearer {token('system/Patient.read', iss=issuer.url)}"
-            assert (await one.client(good)).may("read", "Patient")
+            assert (await control.client(good)).may("read", "Patient")
             count = issuer.asked
-            await one.client(good)
+            await control.client(good)
             assert issuer.asked == count
             new = f"Bearer {token('system/*.read', iss=issuer.url, key=NEW, kid='k2')}"
             issuer.keys = [KEY, NEW]
-            with pytest.raises(TokenRefused):  # not asked at once: anybody could have it asked all the time
-                await one.client(new)
+            # refetching is rate-limited, because any client could trigger it
+            with pytest.raises(TokenRefused):
+                await control.client(new)
             clock.ahead_ns += PAUSE_NS
-            assert (await one.client(new)).may("read", "Device")
+            assert (await control.client(new)).may("read", "Device")
             issuer.is_away = True
             clock.ahead_ns += 10 * 3600 * 10**9
-            assert (await one.client(good)).name == "emr"
-            assert "503" in one.trouble
+            assert (await control.client(good)).name == "emr"
+            assert "503" in control.trouble
 
     asyncio.run(work())
 
 
-def test_an_issuer_that_cannot_be_asked(tmp_path: Path) -> None:
+def test_unavailable_issuer(tmp_path: Path) -> None:
     authority, issuer = Authority(tmp_path, "ca"), Issuer()
     cert, key = authority.issue("issuer")
     context = server_context(TlsFiles(cert=cert, key_file=key), takes_anybody=True)
@@ -100,11 +101,11 @@ def test_an_issuer_that_cannot_be_asked(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
-def test_scopes_that_count() -> None:
+def test_only_supported_scopes_grant_access() -> None:
     scopes = "system/Patient.read user/Observation.cru patient/*.* system/Device.rs?type=1 openid system/X."
     client = Client("emr", tuple(read_scopes({"scope": scopes})))
     types, deeds = ("Patient", "Observation", "Device"), ("read", "search", "create", "update")
-    able = {(did, type_) for did in deeds for type_ in types if client.may(did, type_)}
-    all_but_search = {(did, "Observation") for did in deeds if did != "search"}
+    able = {(action, type_) for action in deeds for type_ in types if client.may(action, type_)}
+    all_but_search = {(action, "Observation") for action in deeds if action != "search"}
     assert able == {("read", "Patient"), ("search", "Patient"), *all_but_search}
     assert list(read_scopes({"scp": ["system/*.write"]})) == [("*", "cud")]

@@ -1,4 +1,6 @@
-"""The audit of documents as AuditEvents: valid, on pages, from the server and at a terminal."""
+"""The document audit log as AuditEvents: validity, paging, and access through the server and the command
+line.
+"""
 
 from __future__ import annotations
 
@@ -47,15 +49,17 @@ LINES = [
 ]
 
 
-def line(number: int, said: dict) -> bytes:
-    return json.dumps({"time": f"2026-05-01T08:00:{number // 2:02}.000Z", **said}).encode()
+def line(number: int, record: dict) -> bytes:
+    return json.dumps({"time": f"2026-05-01T08:00:{number // 2:02}.000Z", **record}).encode()
 
 
 @pytest.fixture
 def state(tmp_path: Path) -> Path:
     folder = tmp_path / "state" / "audit"
     folder.mkdir(parents=True)
-    (folder / "traffic-000001.jsonl").write_bytes(b"".join(line(*one) + b"\n" for one in enumerate(LINES)))
+    (folder / "traffic-000001.jsonl").write_bytes(
+        b"".join(line(*numbered) + b"\n" for numbered in enumerate(LINES))
+    )
     return tmp_path / "state"
 
 
@@ -75,9 +79,9 @@ AT_TERMINALS = [
 @pytest.mark.parametrize("said", [*LINES, *AT_TERMINALS], ids=lambda said: said["did"])
 def test_each_line_is_a_valid_event(said: dict) -> None:
     event = audit_event(line(1, said))
-    found = validate(json.dumps(event).encode()).findings
-    assert not [one for one in found if not one.is_warning], found
-    assert said.get("by", "").partition(" at ")[0] in {one["name"] for one in event["agent"]} | {""}
+    findings = validate(json.dumps(event).encode()).findings
+    assert not [finding for finding in findings if not finding.is_warning], findings
+    assert said.get("by", "").partition(" at ")[0] in {agent["name"] for agent in event["agent"]} | {""}
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 50])
@@ -85,9 +89,9 @@ def test_pages_have_every_line_once(state: Path, count: int) -> None:
     query, seen = f"date=ge2026-05-01&_count={count}", []
     while query:
         page = read_page(state, query, 0)
-        seen += [one["id"] for one in page.events]
+        seen += [event["id"] for event in page.events]
         query = page.following
-    assert seen == [audit_event(line(*one))["id"] for one in enumerate(LINES)]
+    assert seen == [audit_event(line(*numbered))["id"] for numbered in enumerate(LINES)]
 
 
 @pytest.mark.parametrize(
@@ -101,26 +105,26 @@ def test_times(state: Path, query: str, count: int) -> None:
 
 
 @pytest.mark.parametrize("query", ["agent=x", "date=x", "_page=x", "_page=WzEsMl0", "_count=x"])
-def test_what_cannot_be_asked(state: Path, query: str) -> None:
+def test_invalid_queries_are_rejected(state: Path, query: str) -> None:
     with pytest.raises(ValueError, match=r"found no|cannot be"):
         read_page(state, query, 0)
 
 
-def test_the_server_shows_it_to_whom_it_may(state: Path, tmp_path: Path) -> None:
+def test_server_shows_audit_events_to_authorised_clients(state: Path, tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             query = "AuditEvent?date=2026-05-01&_count=5"
             assert (await site.ask("GET", query, bearer="system/Patient.*")).status == 403
-            found = await site.ask("GET", query, bearer="system/AuditEvent.s")
-            assert len(found.ids) == 5
-            assert not [one for one in validate(found.body).findings if not one.is_warning]
+            response = await site.ask("GET", query, bearer="system/AuditEvent.s")
+            assert len(response.ids) == 5
+            assert not [finding for finding in validate(response.body).findings if not finding.is_warning]
             assert site.intake.audit == [("search", "emr at 127.0.0.1", ("AuditEvent",))]
             assert (await site.ask("GET", "AuditEvent?agent=x")).status == 400
 
     asyncio.run(work())
 
 
-def test_at_a_terminal(state: Path) -> None:
-    words = ["fhir", "audit", "--state", str(state), "--from", "2026-05-01T08:00:02Z"]
-    said = CliRunner().invoke(cli, words, catch_exceptions=False)
-    assert len(said.output.splitlines()) == len(LINES) - 4
+def test_audit_command(state: Path) -> None:
+    arguments = ["fhir", "audit", "--state", str(state), "--from", "2026-05-01T08:00:02Z"]
+    result = CliRunner().invoke(cli, arguments, catch_exceptions=False)
+    assert len(result.output.splitlines()) == len(LINES) - 4

@@ -1,4 +1,4 @@
-"""The CapabilityStatement says what is there: no more, and no less."""
+"""The CapabilityStatement lists exactly what the server supports."""
 
 from __future__ import annotations
 
@@ -26,29 +26,38 @@ VALUES = {
 
 def stated(writable: tuple[str, ...] = ("Patient",)) -> dict[str, dict[str, Any]]:
     statement = capability_statement("https://gw.example/fhir", writable=writable, since_ns=0)
-    return {one["type"]: one for one in statement["rest"][0]["resource"]}
+    return {resource["type"]: resource for resource in statement["rest"][0]["resource"]}
 
 
 @pytest.mark.interop
 def test_the_parameters_are_those_of_the_standard() -> None:
-    """By HL7's own list of them, which an npm package brings."""
+    """Compare with HL7's own list, taken from an npm package."""
     folder = Path(require("fhir")) / "node_modules/@medplum/definitions/dist/fhir/r4"
-    listed = [one["resource"] for one in json.loads((folder / "search-parameters.json").read_text())["entry"]]
-    known = {(base, one["code"]): one["type"] for one in listed for base in one["base"]}
+    listed = [
+        entry["resource"] for entry in json.loads((folder / "search-parameters.json").read_text())["entry"]
+    ]
+    standard = {
+        (base, parameter["code"]): parameter["type"] for parameter in listed for base in parameter["base"]
+    }
     for type_, resource in stated().items():
-        for one in resource["searchParam"]:
-            name = one["name"]
-            assert one["type"] == known.get((type_, name), known.get(("Resource", name))), (type_, name)
+        for parameter in resource["searchParam"]:
+            name = parameter["name"]
+            assert parameter["type"] == standard.get((type_, name), standard.get(("Resource", name))), (
+                type_,
+                name,
+            )
 
 
 def test_each_parameter_can_be_searched() -> None:
     for type_, resource in stated().items():
-        for one in resource["searchParam"] if type_ != "AuditEvent" else ():
-            assert read_query(type_, f"{one['name']}={VALUES[one['type']]}", is_lenient=False).conditions
+        for parameter in resource["searchParam"] if type_ != "AuditEvent" else ():
+            assert read_query(
+                type_, f"{parameter['name']}={VALUES[parameter['type']]}", is_lenient=False
+            ).conditions
 
 
 async def abilities(site: Site, type_: str) -> set[str]:
-    """What works, by trying it."""
+    """Try each interaction and return those that work."""
     resource, new = {"resourceType": type_, "id": "a"}, {"If_None_Exist": "identifier=x"}
     tried = {
         "read": await site.ask("GET", f"{type_}/a"),
@@ -60,20 +69,20 @@ async def abilities(site: Site, type_: str) -> set[str]:
         "history-instance": await site.ask("GET", f"{type_}/a/_history"),
         "history-type": await site.ask("GET", f"{type_}/_history"),
     }
-    missing = {"there is no such resource, or not in this version"}
+    missing = {"the resource, or this version of it, does not exist"}
     return {
         name
-        for name, answer in tried.items()
-        if answer.status not in {404, 405} or answer.json["issue"][0]["diagnostics"] in missing
+        for name, response in tried.items()
+        if response.status not in {404, 405} or response.json["issue"][0]["diagnostics"] in missing
     }
 
 
-def test_each_interaction_is_there_and_no_other(tmp_path: Path) -> None:
+def test_exactly_the_stated_interactions_work(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=["Patient"]) as site:
             for type_ in ("Patient", "Observation", "AuditEvent"):
-                said = {one["code"] for one in stated()[type_]["interaction"]}
-                assert await abilities(site, type_) == said, type_
+                declared = {interaction["code"] for interaction in stated()[type_]["interaction"]}
+                assert await abilities(site, type_) == declared, type_
             for system in (site.ask("POST", "", {"resourceType": "Bundle"}), site.ask("GET", "?_id=a")):
                 assert (await system).status in {404, 405}
 

@@ -1,4 +1,4 @@
-"""Clients that nobody here wrote, at the gateway's FHIR server."""
+"""Third-party clients against the gateway's FHIR server."""
 
 from __future__ import annotations
 
@@ -65,7 +65,10 @@ KEPT = [f"L{number}" for number in range(10)]
 
 
 def served(folder: Path, command: list[str], **environment: str) -> dict[str, object]:
-    """What a client says that gets the address, a token, an address that loses answers, and the authority."""
+    """Run a client and return its JSON output.
+
+    It gets the URL, a token, a URL that drops responses, and the CA file.
+    """
     background = Background()
 
     async def work() -> bytes:
@@ -73,10 +76,10 @@ def served(folder: Path, command: list[str], **environment: str) -> dict[str, ob
             proxy = LossyProxy(background, site.port, lost=0.3, seed=1)
             ports = site.port, proxy.port
             direct, lossy = (f"https://127.0.0.1:{port}/fhir" for port in ports)
-            words = [direct, token("system/*.*"), lossy, str(site.ca)]
+            arguments = [direct, token("system/*.*"), lossy, str(site.ca)]
             done = await asyncio.to_thread(
                 subprocess.run,
-                [*command, *words],
+                [*command, *arguments],
                 env={**os.environ, **environment},
                 capture_output=True,
                 timeout=patience(40),
@@ -84,8 +87,10 @@ def served(folder: Path, command: list[str], **environment: str) -> dict[str, ob
             )
             assert done.returncode == 0, done.stderr.decode()
             assert proxy.cuts
-            codes = [one["code"].get("coding") for one in site.intake.documents if "code" in one]
-            assert sorted(one[0]["code"] for one in codes if one) == KEPT  # each is passed on once
+            codes = [
+                document["code"].get("coding") for document in site.intake.documents if "code" in document
+            ]
+            assert sorted(coding[0]["code"] for coding in codes if coding) == KEPT  # each is forwarded once
             return done.stdout
 
     try:
@@ -97,8 +102,8 @@ def served(folder: Path, command: list[str], **environment: str) -> dict[str, ob
 @pytest.mark.interop
 def test_fhir_kit_client(tmp_path: Path) -> None:
     program = Path(require("fhir-rest")) / "client.js"
-    said = served(tmp_path, ["node", str(program)], NODE_EXTRA_CA_CERTS=str(tmp_path / "ca.pem"))
-    assert said == {
+    output = served(tmp_path, ["node", str(program)], NODE_EXTRA_CA_CERTS=str(tmp_path / "ca.pem"))
+    assert output == {
         "capabilities": "4.0.1", "made": "Doe", "again": True, "read": "female",
         "found": [f"K{number}" for number in range(5)], "kept": KEPT,
         "fault": [404, "OperationOutcome"],
@@ -107,5 +112,5 @@ def test_fhir_kit_client(tmp_path: Path) -> None:
 
 @pytest.mark.interop
 def test_fhirpy(tmp_path: Path) -> None:
-    said = served(tmp_path, [require("fhirpy"), "-c", FHIRPY])
-    assert said == {"read": "female", "found": [f"K{number}" for number in range(5)], "kept": KEPT}
+    output = served(tmp_path, [require("fhirpy"), "-c", FHIRPY])
+    assert output == {"read": "female", "found": [f"K{number}" for number in range(5)], "kept": KEPT}

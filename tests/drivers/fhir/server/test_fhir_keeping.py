@@ -1,4 +1,4 @@
-"""What routes bring to the gateway's own server: once, with references that lead somewhere."""
+"""Resources that routes deliver to the built-in server are stored once, with resolved references."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ def code(text: str) -> dict:
     return {"coding": [{"system": "http://loinc.org", "code": text}]}
 
 
-def test_a_document_that_comes_again_is_the_same_resource(tmp_path: Path) -> None:
+def test_resent_document_is_the_same_resource(tmp_path: Path) -> None:
     _, store = kept(tmp_path, observation(1), observation(1), observation(1), numbers="121")
     assert len(found(store, "Observation")) == 2
     store.close()
 
 
-def test_a_patient_is_number_and_authority(tmp_path: Path) -> None:
+def test_patient_is_identified_by_number_and_authority(tmp_path: Path) -> None:
     patients = [
         {"resourceType": "Patient", "identifier": MRN, "gender": "unknown"},
         {"resourceType": "Patient", "identifier": MRN, "gender": "female"},
         {"resourceType": "Patient", "identifier": [{"system": "urn:other", "value": "4711"}]},
     ]
     _, store = kept(tmp_path, *patients)
-    assert [one.get("gender") for one in found(store, "Patient")] == ["female", None]
+    assert [patient.get("gender") for patient in found(store, "Patient")] == ["female", None]
     store.close()
 
 
@@ -42,7 +42,7 @@ def test_results_of_one_order_do_not_replace_each_other_but_corrections_do(tmp_p
         for number, (text, status) in enumerate((("1-1", "final"), ("2-2", "final"), ("1-1", "corrected")))
     ]
     _, store = kept(tmp_path, *results)
-    assert [one["status"] for one in found(store, "Observation")] == ["corrected", "final"]
+    assert [result["status"] for result in found(store, "Observation")] == ["corrected", "final"]
     store.close()
 
 
@@ -56,22 +56,25 @@ def test_references_in_a_bundle_and_by_identifier_are_resolved(tmp_path: Path) -
         ],
     }
     later = observation(2, subject={"reference": "Patient?identifier=urn:mrn|4711"})
-    nobody = observation(3, subject={"reference": "Patient?identifier=urn:mrn|1"})
-    said, store = kept(tmp_path, bundle, later, nobody)
-    assert said == [None, None, None]
+    unresolved = observation(3, subject={"reference": "Patient?identifier=urn:mrn|1"})
+    rejections, store = kept(tmp_path, bundle, later, unresolved)
+    assert rejections == [None, None, None]
     (patient,) = found(store, "Patient")
-    subjects = [one["subject"] for one in found(store, "Observation")]
+    subjects = [result["subject"] for result in found(store, "Observation")]
     assert subjects[:2] == [{"reference": f"Patient/{patient['id']}"}] * 2
     assert subjects[2] == {"type": "Patient", "identifier": {"system": "urn:mrn", "value": "1"}}
     store.close()
 
 
-def test_a_bundle_says_which_resources_are_meant(tmp_path: Path) -> None:
-    """Reports of one order share its number; conditions tell them apart. A patient who is there stays."""
+def test_bundle_conditions_select_the_resources(tmp_path: Path) -> None:
+    """Reports of one order share its number, so conditions distinguish them.
+
+    An existing patient is not changed.
+    """
 
     def transaction(number: int) -> dict:
-        own = {"system": "urn:ietf:rfc:3986", "value": f"urn:uuid:{number}"}
-        report = {"resourceType": "DiagnosticReport", "status": "final", "identifier": [*ORDER, own]}
+        report_id = {"system": "urn:ietf:rfc:3986", "value": f"urn:uuid:{number}"}
+        report = {"resourceType": "DiagnosticReport", "status": "final", "identifier": [*ORDER, report_id]}
         patient = {"resourceType": "Patient", "identifier": MRN, "gender": "male" if number else "female"}
         return {
             "resourceType": "Bundle",
@@ -85,37 +88,39 @@ def test_a_bundle_says_which_resources_are_meant(tmp_path: Path) -> None:
             ],
         }  # fmt: skip
 
-    said, store = kept(tmp_path, transaction(0), transaction(1), transaction(1))
-    assert said == [None, None, None]
+    rejections, store = kept(tmp_path, transaction(0), transaction(1), transaction(1))
+    assert rejections == [None, None, None]
     assert len(found(store, "DiagnosticReport")) == 2
-    assert [one["gender"] for one in found(store, "Patient")] == ["female"]
+    assert [patient["gender"] for patient in found(store, "Patient")] == ["female"]
     store.close()
 
 
-def test_everything_that_our_maps_write_is_held() -> None:
+def test_every_type_that_our_maps_write_can_be_stored() -> None:
     """Results come with their specimens, for example."""
     maps = Path(__file__).parents[4] / "translation_maps" / "documents"
     texts = [
-        one.read_text() for folder in ("hl7", "dicom", "devices") for one in maps.rglob(f"{folder}/**/*.yaml")
+        path.read_text()
+        for folder in ("hl7", "dicom", "devices")
+        for path in maps.rglob(f"{folder}/**/*.yaml")
     ]
     written = {type_ for text in texts for type_ in re.findall(r"resourceType: ([A-Z]\w+)", text)}
     assert "Specimen" in written
     assert written - {"Bundle"} <= PARAMETERS.keys()
 
 
-def test_what_is_not_held_is_refused(tmp_path: Path) -> None:
-    said, store = kept(tmp_path, {"resourceType": "Medication"}, {"resourceType": "Bundle"}, b"{")
-    assert "found Medication" in said[0]
-    assert all(said)
-    wrong = {"resource": observation(1), "request": {"method": "PUT", "url": "Observation?colour=red"}}
-    (refusal,), other = kept(tmp_path, {"resourceType": "Bundle", "entry": [wrong]})
-    assert "cannot be searched" in refusal
+def test_unsupported_resources_are_rejected(tmp_path: Path) -> None:
+    rejections, store = kept(tmp_path, {"resourceType": "Medication"}, {"resourceType": "Bundle"}, b"{")
+    assert "found Medication" in rejections[0]
+    assert all(rejections)
+    invalid = {"resource": observation(1), "request": {"method": "PUT", "url": "Observation?colour=red"}}
+    (rejection,), other = kept(tmp_path, {"resourceType": "Bundle", "entry": [invalid]})
+    assert "unsupported search condition" in rejection
     other.close()
     store.close()
 
 
 def test_a_create_in_a_bundle_is_a_new_resource_whatever_its_id(tmp_path: Path) -> None:
-    """FHIR R4, "create": the id in the resource does not count. References follow it."""
+    """FHIR R4, "create": the id in the resource is ignored. References are updated to the new id."""
 
     def made(status: str) -> dict:
         post = {"method": "POST", "url": "Patient"}
@@ -130,11 +135,11 @@ def test_a_create_in_a_bundle_is_a_new_resource_whatever_its_id(tmp_path: Path) 
             ],
         }
 
-    said, store = kept(tmp_path, made("preliminary"), made("final"), made("final"), numbers="122")
-    assert said == [None, None, None]
-    patients = [one["id"] for one in found(store, "Patient")]
+    rejections, store = kept(tmp_path, made("preliminary"), made("final"), made("final"), numbers="122")
+    assert rejections == [None, None, None]
+    patients = [patient["id"] for patient in found(store, "Patient")]
     assert len(patients) == 2
-    results = [(one["status"], one["subject"]["reference"]) for one in found(store, "Observation")]
+    results = [(result["status"], result["subject"]["reference"]) for result in found(store, "Observation")]
     assert results == [("preliminary", f"Patient/{patients[0]}"), ("final", f"Patient/{patients[1]}")]
     store.close()
 
@@ -148,16 +153,18 @@ def test_a_create_in_a_bundle_is_a_new_resource_whatever_its_id(tmp_path: Path) 
         b'{"resourceType": "Patient", "x": ' + b'{"a":' * 900 + b"1" + b"}" * 901,
     ],
 )
-def test_what_has_another_shape_is_refused_and_the_next_one_comes(wrong: object, tmp_path: Path) -> None:
-    said, store = kept(tmp_path, wrong, observation(1))
-    assert "expected" in said[0]
-    assert said[1] is None
+def test_malformed_resource_is_rejected_and_the_next_is_stored(wrong: object, tmp_path: Path) -> None:
+    rejections, store = kept(tmp_path, wrong, observation(1))
+    assert "expected" in rejections[0]
+    assert rejections[1] is None
     store.close()
 
 
-def test_values_of_another_shape_are_kept_and_not_found(tmp_path: Path) -> None:
-    odd = observation(1, identifier=ORDER, code={"coding": ["x"]}, valueQuantity={"value": 1, "unit": ["x"]})
-    said, store = kept(tmp_path, odd)
-    assert said == [None]
+def test_resource_with_malformed_values_is_stored(tmp_path: Path) -> None:
+    malformed = observation(
+        1, identifier=ORDER, code={"coding": ["x"]}, valueQuantity={"value": 1, "unit": ["x"]}
+    )
+    rejections, store = kept(tmp_path, malformed)
+    assert rejections == [None]
     assert len(found(store, "Observation")) == 1
     store.close()

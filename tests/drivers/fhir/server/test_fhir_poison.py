@@ -1,4 +1,4 @@
-"""A resource that cannot be stored is refused, also during recovery, and the next one is accepted."""
+"""A resource that cannot be stored is rejected, also during recovery, and the next one is accepted."""
 
 from __future__ import annotations
 
@@ -28,22 +28,22 @@ def _poisoned_index(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("_poisoned_index")
-def test_a_write_that_raises_is_refused_before_it_is_passed_on(
+def test_write_that_raises_is_rejected_before_it_is_forwarded(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     huge = json.dumps({**RESULT, "valueQuantity": {"value": 1}}).replace(": 1}", ": -1e9999999}").encode()
 
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
-            refused = await site.ask("POST", "Observation", POISON)
-            assert (refused.status, site.intake.documents) == (422, [])
-            assert "RecursionError" in str(refused.json)
+            rejected = await site.ask("POST", "Observation", POISON)
+            assert (rejected.status, site.intake.documents) == (422, [])
+            assert "RecursionError" in str(rejected.json)
             assert (await site.ask("POST", "Observation", huge)).status == 201
             assert (await site.ask("POST", "Observation", RESULT)).status == 201
             assert len((await site.ask("GET", "Observation")).ids) == 2
 
     asyncio.run(work())
-    assert "JANE" not in str([vars(one) for one in caplog.records])
+    assert "JANE" not in str([vars(record) for record in caplog.records])
 
 
 @pytest.mark.usefixtures("_poisoned_index")
@@ -55,7 +55,7 @@ def test_an_interrupted_write_that_raises_does_not_stop_the_start(tmp_path: Path
     async def work() -> None:
         async with serving(tmp_path, write=["Observation"]) as site:
             assert (await site.ask("GET", "Observation")).ids == ["b"]
-            assert [one["id"] for one in site.intake.documents] == ["a", "b"]
+            assert [document["id"] for document in site.intake.documents] == ["a", "b"]
 
     asyncio.run(work())
     assert store.noted() == []

@@ -1,4 +1,6 @@
-"""The FHIR server: only with a token that names the types; looks are written down first, writes on disk."""
+"""The FHIR server requires a token with matching scopes, audits reads first and stores writes before
+responding.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +31,8 @@ RESULT = {
 WRITES = ["Patient", "Observation"]
 
 
-def is_valid(answer: Answered) -> bool:
-    return not [one for one in validate(answer.body).findings if not one.is_warning]
+def is_valid(response: Answered) -> bool:
+    return not [finding for finding in validate(response.body).findings if not finding.is_warning]
 
 
 def held(site: Site, *resources: dict) -> None:
@@ -39,17 +41,17 @@ def held(site: Site, *resources: dict) -> None:
     store.close()
 
 
-def test_what_it_says_of_itself_needs_no_token_and_is_valid(tmp_path: Path) -> None:
+def test_capability_statement_needs_no_token_and_is_valid(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
-            said = await site.ask("GET", "metadata", bearer=None)
-            assert said.status == 200
-            assert is_valid(said), validate(said.body).findings
-            types = {one["type"]: one for one in said.json["rest"][0]["resource"]}
+            response = await site.ask("GET", "metadata", bearer=None)
+            assert response.status == 200
+            assert is_valid(response), validate(response.body).findings
+            types = {resource["type"]: resource for resource in response.json["rest"][0]["resource"]}
             assert {"Observation", "Device", "Patient", "ImagingStudy", "AuditEvent"} <= types.keys()
             assert {"code": "create"} in types["Patient"]["interaction"]
             assert {"code": "create"} not in types["Device"]["interaction"]
-            assert said.json["implementation"]["url"] == f"https://127.0.0.1:{site.port}/fhir"
+            assert response.json["implementation"]["url"] == f"https://127.0.0.1:{site.port}/fhir"
 
     asyncio.run(work())
 
@@ -57,11 +59,15 @@ def test_what_it_says_of_itself_needs_no_token_and_is_valid(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("bearer", "status", "said"),
     [
-        (None, 401, "there is none"),
-        ("a.b.c", 401, "no signed token"),
-        (token("system/*.read", exp=1), 401, "run out"),
+        (None, 401, "the request has none"),
+        ("a.b.c", 401, "not a signed token"),
+        (token("system/*.read", exp=1), 401, "expired"),
         (token("system/*.read", aud="x"), 401, "another audience"),
-        (token("system/*.read", key=ECKey.generate_key("P-384")), 401, "no key of its issuer"),
+        (
+            token("system/*.read", key=ECKey.generate_key("P-384")),
+            401,
+            "does not match any key of the issuer",
+        ),
         ("", 403, "system/Patient.read"),
         ("system/Observation.read user/Patient.write", 403, "system/Patient.read"),
         ("patient/Patient.read", 403, "system/Patient.read"),
@@ -71,15 +77,15 @@ def test_what_it_says_of_itself_needs_no_token_and_is_valid(tmp_path: Path) -> N
         ("system/*.*", 200, ""),
     ],
 )
-def test_who_may_read(bearer: str | None, status: int, said: str, tmp_path: Path) -> None:
+def test_read_authorisation(bearer: str | None, status: int, said: str, tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             held(site, PATIENT)
-            answer = await site.ask("GET", "Patient/p1", bearer=bearer)
-            assert answer.status == status
-            assert said in answer.body.decode()
-            assert ("www-authenticate" in answer.headers) is (status != 200)
-            assert is_valid(answer)
+            response = await site.ask("GET", "Patient/p1", bearer=bearer)
+            assert response.status == status
+            assert said in response.body.decode()
+            assert ("www-authenticate" in response.headers) is (status != 200)
+            assert is_valid(response)
             assert bool(site.intake.audit) is (status == 200)
 
     asyncio.run(work())
@@ -89,9 +95,9 @@ def test_a_resource_with_its_version(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             held(site, PATIENT)
-            found = await site.ask("GET", "Patient/p1")
-            assert found.json["name"] == PATIENT["name"]
-            assert found.headers["etag"] == 'W/"1"'
+            response = await site.ask("GET", "Patient/p1")
+            assert response.json["name"] == PATIENT["name"]
+            assert response.headers["etag"] == 'W/"1"'
             assert site.intake.audit == [("read", "emr at 127.0.0.1", ("Patient/p1",))]
             assert (await site.ask("GET", "Patient/p1", If_None_Match='W/"1"')).status == 304
             assert (await site.ask("GET", "Patient/p1/_history/1")).status == 200
@@ -105,7 +111,7 @@ def test_a_resource_with_its_version(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
-def test_searches_on_pages_by_address_and_by_form(tmp_path: Path) -> None:
+def test_paged_search_by_get_and_post(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             held(site, PATIENT, *({**RESULT, "id": f"r{number}"} for number in range(5)))
@@ -116,17 +122,17 @@ def test_searches_on_pages_by_address_and_by_form(tmp_path: Path) -> None:
                 assert is_valid(page), validate(page.body).findings
                 assert page.json["total"] == 5
                 seen += page.ids
-                links = {one["relation"]: one["url"] for one in page.json["link"]}
+                links = {link["relation"]: link["url"] for link in page.json["link"]}
                 query = links.get("next", "").removeprefix(f"https://127.0.0.1:{site.port}/fhir/")
             assert sorted(seen) == [f"r{number}" for number in range(5)]
-            did, _, what = site.intake.audit[0]
-            assert (did, what) == (
+            action, _, details = site.intake.audit[0]
+            assert (action, details) == (
                 "search",
                 ("Observation/r0", "Observation/r1", "patient.identifier", "_count"),
             )
             form = {"Content_Type": "application/x-www-form-urlencoded"}
-            found = await site.ask("POST", "Patient/_search", b"family=doe", **form)
-            assert found.ids == ["p1"]
+            response = await site.ask("POST", "Patient/_search", b"family=doe", **form)
+            assert response.ids == ["p1"]
             assert (await site.ask("GET", "Patient?famly=doe")).status == 400
             lenient = await site.ask("GET", "Patient?famly=x", Prefer="handling=lenient")
             assert lenient.json["link"][0]["url"].endswith("/Patient")
@@ -135,19 +141,19 @@ def test_searches_on_pages_by_address_and_by_form(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
-def test_a_write_is_a_document_first_and_is_shown_then(tmp_path: Path) -> None:
+def test_write_is_stored_as_a_document_before_it_is_served(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             body = json.dumps(RESULT).replace("4.1", "4.10").encode()
-            made = await site.ask("POST", "Observation", body)
-            assert made.status == 201
-            assert b"4.10" in made.body
+            created = await site.ask("POST", "Observation", body)
+            assert created.status == 201
+            assert b"4.10" in created.body
             (document,) = site.intake.documents
-            assert document["id"] == made.json["id"]
-            place = made.headers["location"].removeprefix(f"https://127.0.0.1:{site.port}/fhir/")
-            assert place == f"Observation/{document['id']}/_history/1"
-            assert (await site.ask("GET", place)).body == made.body
-            changed = {**made.json, "status": "amended"}
+            assert document["id"] == created.json["id"]
+            location = created.headers["location"].removeprefix(f"https://127.0.0.1:{site.port}/fhir/")
+            assert location == f"Observation/{document['id']}/_history/1"
+            assert (await site.ask("GET", location)).body == created.body
+            changed = {**created.json, "status": "amended"}
             stale = await site.ask("PUT", f"Observation/{document['id']}", changed, If_Match='W/"7"')
             assert stale.status == 412
             new = await site.ask("PUT", f"Observation/{document['id']}", changed, If_Match='W/"1"')
@@ -157,14 +163,14 @@ def test_a_write_is_a_document_first_and_is_shown_then(tmp_path: Path) -> None:
     asyncio.run(work())
 
 
-def test_conditional_creates_at_the_same_time_make_one(tmp_path: Path) -> None:
+def test_concurrent_conditional_creates_create_one_resource(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             condition = "identifier=urn:mrn%7C4711"
-            asked = [site.ask("POST", "Patient", PATIENT, If_None_Exist=condition) for _ in range(5)]
-            found = await asyncio.gather(*asked)
-            assert sorted(one.status for one in found) == [200, 200, 200, 200, 201]
-            assert len({one.json["id"] for one in found}) == 1
+            requests = [site.ask("POST", "Patient", PATIENT, If_None_Exist=condition) for _ in range(5)]
+            responses = await asyncio.gather(*requests)
+            assert sorted(response.status for response in responses) == [200, 200, 200, 200, 201]
+            assert len({response.json["id"] for response in responses}) == 1
             assert len(site.intake.documents) == 1
 
     asyncio.run(work())
@@ -173,8 +179,8 @@ def test_conditional_creates_at_the_same_time_make_one(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("method", "path", "body", "status", "said"),
     [
-        ("POST", "Device", {"resourceType": "Device"}, 405, "only be read"),
-        ("POST", "Patient", b"{", 400, "no JSON"),
+        ("POST", "Device", {"resourceType": "Device"}, 405, "is read-only"),
+        ("POST", "Patient", b"{", 400, "invalid JSON"),
         ("POST", "Patient", b'{"a":' * 100_000, 400, "too many levels"),
         (
             "POST",
@@ -183,47 +189,47 @@ def test_conditional_creates_at_the_same_time_make_one(tmp_path: Path) -> None:
             422,
             "the first 100",
         ),
-        ("POST", "Patient", RESULT, 400, "another type"),
+        ("POST", "Patient", RESULT, 400, "a different resource type"),
         ("POST", "Patient", {"resourceType": "Patient", "gender": "m"}, 422, "Patient.gender"),
         ("POST", "Patient", b"x" * (5 << 20), 413, "too long"),
         ("PUT", "Patient/p2", PATIENT, 400, "another id"),
         ("DELETE", "Patient/p1", None, 405, "not supported"),
-        ("GET", "Medication", None, 404, "no such type"),
+        ("GET", "Medication", None, 404, "unsupported resource type"),
         ("GET", "/", None, 404, "below"),
-        ("GET", "Patient/nobody", None, 404, "no such resource"),
-        ("GET", "//[", None, 400, "no address"),
+        ("GET", "Patient/nobody", None, 404, "does not exist"),
+        ("GET", "//[", None, 400, "invalid URL"),
         ("GET", "Patient?" + "&".join(["name=a"] * 200), None, 400, "too many parameters"),
         ("GET", "Patient?_format=turtle", None, 406, "expected application/fhir+json"),
         ("POST", "", {"resourceType": "Bundle"}, 405, "transactions"),
     ],
 )
-def test_every_fault_has_an_outcome(
+def test_every_error_has_an_operation_outcome(
     method: str, path: str, body: object, status: int, said: str, tmp_path: Path
 ) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
-            answer = await site.ask(method, path, body)
-            assert answer.status == status, answer.body
-            assert answer.json["resourceType"] == "OperationOutcome"
-            assert said in answer.body.decode()
-            assert is_valid(answer), validate(answer.body).findings
+            response = await site.ask(method, path, body)
+            assert response.status == status, response.body
+            assert response.json["resourceType"] == "OperationOutcome"
+            assert said in response.body.decode()
+            assert is_valid(response), validate(response.body).findings
             assert not site.intake.documents
 
     asyncio.run(work())
 
 
-def test_nothing_is_shown_or_taken_that_cannot_be_written_down(tmp_path: Path) -> None:
+def test_reads_and_writes_fail_when_storage_fails(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             held(site, PATIENT)
             site.intake.error = StorageError("the disk is full")
-            for answer in (
+            for response in (
                 await site.ask("GET", "Patient/p1"),
                 await site.ask("GET", "Patient"),
                 await site.ask("POST", "Patient", PATIENT),
             ):
-                assert (answer.status, answer.headers["retry-after"]) == (503, "5")
-                assert b"Doe" not in answer.body
+                assert (response.status, response.headers["retry-after"]) == (503, "5")
+                assert b"Doe" not in response.body
             site.intake.error = None
             assert (await site.ask("GET", "Patient")).ids == ["p1"]
 
@@ -237,13 +243,13 @@ def test_a_write_that_a_crash_interrupted_is_finished_at_the_next_start(tmp_path
 
     async def work() -> None:
         async with serving(tmp_path) as site:
-            assert [one["id"] for one in site.intake.documents] == ["x1"]
+            assert [document["id"] for document in site.intake.documents] == ["x1"]
             assert (await site.ask("GET", "Observation/x1")).status == 200
 
     asyncio.run(work())
 
 
-def test_without_tls_and_on_a_connection_that_trickles_nobody_is_served(tmp_path: Path) -> None:
+def test_plaintext_and_malformed_requests_are_not_served(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             reader, writer = await asyncio.open_connection("127.0.0.1", site.port)
@@ -255,43 +261,43 @@ def test_without_tls_and_on_a_connection_that_trickles_nobody_is_served(tmp_path
             writer.write(
                 b"GET /fhir/metadata HTTP/1.1\r\nHost: x\r\n\r\nGET /nothing HTTP/1.1\r\nHost: x\r\n\r\n"
             )
-            writer.write(b"\x00\x01 nonsense\r\n\r\n")  # behind two requests at once
-            said = await reader.read()
-            assert said.count(b"HTTP/1.1 ") == 3
-            assert [said.count(code) for code in (b"200 OK", b"404 Not", b"400 Bad")] == [1, 1, 1]
+            writer.write(b"\x00\x01 nonsense\r\n\r\n")  # after two pipelined requests
+            received = await reader.read()
+            assert received.count(b"HTTP/1.1 ") == 3
+            assert [received.count(code) for code in (b"200 OK", b"404 Not", b"400 Bad")] == [1, 1, 1]
             writer.close()
 
     asyncio.run(work())
 
 
-def test_nobody_learns_of_types_that_the_token_does_not_name(tmp_path: Path) -> None:
+def test_types_outside_the_token_scopes_are_not_disclosed(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path, write=WRITES) as site:
             held(site, PATIENT, {**RESULT, "id": "r1"})
             results = "system/Observation.read"
             by_name = await site.ask("GET", "Observation?subject:Patient.family=doe", bearer=results)
             assert (by_name.status, "system/Patient.read" in by_name.body.decode()) == (403, True)
-            both = f"{results} system/Patient.read"
-            assert (await site.ask("GET", "Observation?patient.family=doe", bearer=both)).ids
+            both_scopes = f"{results} system/Patient.read"
+            assert (await site.ask("GET", "Observation?patient.family=doe", bearer=both_scopes)).ids
             by_number = "Observation?patient.identifier=urn:mrn%7C4711"
             assert (await site.ask("GET", by_number, bearer=results)).ids
             condition = "identifier=urn:mrn%7C4711"
             writer = "system/Patient.write"
-            there = await site.ask("POST", "Patient", PATIENT, bearer=writer, If_None_Exist=condition)
-            assert (there.status, there.body) == (200, b"")
-            assert "Patient/p1/_history/1" in there.headers["location"]
+            existing = await site.ask("POST", "Patient", PATIENT, bearer=writer, If_None_Exist=condition)
+            assert (existing.status, existing.body) == (200, b"")
+            assert "Patient/p1/_history/1" in existing.headers["location"]
 
     asyncio.run(work())
 
 
-def test_what_xml_cannot_have_is_said_without_it(tmp_path: Path) -> None:
+def test_xml_conversion_error_does_not_reveal_content(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(tmp_path) as site:
             held(site, {**PATIENT, "nickname": "Bobby"})
-            answer = await site.ask("GET", "Patient/p1", Accept="application/fhir+xml")
-            assert answer.status == 406
-            assert b"<OperationOutcome" in answer.body
-            assert b"Bobby" not in answer.body
+            response = await site.ask("GET", "Patient/p1", Accept="application/fhir+xml")
+            assert response.status == 406
+            assert b"<OperationOutcome" in response.body
+            assert b"Bobby" not in response.body
 
     asyncio.run(work())
 
@@ -300,16 +306,16 @@ def test_the_rest_of_a_request_that_is_too_long_is_not_read() -> None:
     session = ServerSession()
     head = b"POST /fhir/Patient HTTP/1.1\r\nHost: x\r\nContent-Length: 9000000\r\n\r\n"
     assert session.receive(head, 0) == []
-    came = [one for _ in range(90) for one in session.receive(b"x" * 100_000, 0)]
-    assert [one.fault for one in came] == [413]
+    requests = [request for _ in range(90) for request in session.receive(b"x" * 100_000, 0)]
+    assert [request.fault for request in requests] == [413]
     assert session.answer(Response(status=413)) == []
     assert session.is_over
     assert session.receive(b"x" * 100_000, 0) == []
     assert b"Connection: close" in b"".join(session.to_send(0))
 
 
-def test_half_a_question_for_the_head_alone_ends_no_other_connection(tmp_path: Path) -> None:
-    """A refusal has a body, and an answer to HEAD has none."""
+def test_malformed_head_request_does_not_affect_other_connections(tmp_path: Path) -> None:
+    """An error response has a body, but a response to HEAD must not."""
 
     async def work() -> None:
         async with serving(tmp_path) as site:

@@ -1,4 +1,4 @@
-"""Resources that are held: found by what R4 says, on pages that stay valid, and there after a crash."""
+"""The resource store: R4 search, stable paging and crash recovery."""
 
 from __future__ import annotations
 
@@ -35,16 +35,16 @@ HUGE_PAGE = base64.urlsafe_b64encode(b"[1,2,99999999999999999999]").decode()
 
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[ResourceStore]:
-    one = ResourceStore(tmp_path)
-    one.put([{"resourceType": "Patient", **each} for each in PATIENTS], 1)
-    one.put([{"resourceType": "Observation", **each} for each in RESULTS], 2)
-    yield one
-    one.close()
+    resource_store = ResourceStore(tmp_path)
+    resource_store.put([{"resourceType": "Patient", **patient} for patient in PATIENTS], 1)
+    resource_store.put([{"resourceType": "Observation", **result} for result in RESULTS], 2)
+    yield resource_store
+    resource_store.close()
 
 
 def found(store: ResourceStore, text: str) -> list[str]:
     type_, _, query = text.partition("?")
-    return [one.id for one in store.search(read_query(type_, query, is_lenient=False)).resources]
+    return [stored.id for stored in store.search(read_query(type_, query, is_lenient=False)).resources]
 
 
 @pytest.mark.parametrize(
@@ -114,22 +114,22 @@ def test_searches(store: ResourceStore, query: str, ids: str) -> None:
      "_page=x", "_page=W10", "_tag:text=x", "active:missing=x", "&".join(["name=a"] * 60),
      "name=" + ",".join("a" * 300), "name=%FF"],
 )  # fmt: skip
-def test_what_cannot_be_searched_is_said(query: str) -> None:
+def test_invalid_queries_are_rejected(query: str) -> None:
     with pytest.raises(WrongQuery):
         read_query("Patient", query, is_lenient=False)
 
 
-def test_lenient_searches_say_what_counted() -> None:
+def test_lenient_search_reports_used_and_ignored_parameters() -> None:
     query = read_query("Patient", "nme=doe&name=doe", is_lenient=True)
     assert (query.link(), query.ignored) == ("Patient?name=doe", ("nme",))
 
 
 @pytest.mark.parametrize("order", ["", "&_sort=date", "&_sort=-date", "&_sort=-_lastUpdated"])
-def test_pages_stay_valid_while_resources_come_and_change(tmp_path: Path, order: str) -> None:
+def test_paging_is_stable_while_resources_are_added_and_changed(tmp_path: Path, order: str) -> None:
     store = ResourceStore(tmp_path)
 
     def put(number: int, text: str = "") -> None:
-        time = f"2026-05-01T08:{number % 7:02}:00Z"  # several at once
+        time = f"2026-05-01T08:{number % 7:02}:00Z"  # several share a time
         result = {"resourceType": "Observation", "id": str(number), "effectiveDateTime": time}
         store.put([{**result, "code": {"text": text}}], 10 + number)
 
@@ -140,7 +140,7 @@ def test_pages_stay_valid_while_resources_come_and_change(tmp_path: Path, order:
     while True:
         page = store.search(query)
         assert page.total == 25
-        seen += [one.id for one in page.resources]
+        seen += [stored.id for stored in page.resources]
         if page.following is None:
             break
         put(100 + len(seen))  # a new one
@@ -151,17 +151,19 @@ def test_pages_stay_valid_while_resources_come_and_change(tmp_path: Path, order:
     store.close()
 
 
-def test_versions_digits_and_what_says_nothing_new(store: ResourceStore) -> None:
+def test_only_changed_content_creates_a_new_version(store: ResourceStore) -> None:
     result = {"resourceType": "Observation", "id": "1", "status": "final"}
-    first, again = store.put([result, result], 5)
+    first, repeated = store.put([result, result], 5)
     assert first.version == 2
-    assert again == first
+    assert repeated == first
     assert b'"versionId":"2"' in first.content
     assert found(store, "Observation?code=http://loinc.org|8867-4") == []
 
 
 @reaches("drivers.fhir.config.FhirSource.max_bytes")
-def test_the_oldest_go_above_the_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_resources_are_evicted_above_the_limits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("drivers.fhir.server.store.PRUNE_EVERY", 1)
     store = ResourceStore(tmp_path)
     store.limit(keep_ns=50, size_max=1_000_000)
@@ -175,7 +177,7 @@ def test_the_oldest_go_above_the_limits(tmp_path: Path, monkeypatch: pytest.Monk
     store.close()
 
 
-def test_what_was_noted_is_there_after_a_crash(tmp_path: Path) -> None:
+def test_pending_write_survives_a_crash(tmp_path: Path) -> None:
     store = ResourceStore(tmp_path)
     number = store.note(b'{"resourceType":"Device","id":"x"}', "emr")
     store.close()
@@ -188,22 +190,22 @@ def test_what_was_noted_is_there_after_a_crash(tmp_path: Path) -> None:
 
 
 def test_every_parameter_is_one_of_the_standard() -> None:
-    """By the definitions of their elements: a misspelt path would find nothing, without a word."""
+    """Check against the element definitions: a misspelt path would silently match nothing."""
     from drivers.fhir.definitions.definitions import Definitions
 
     definitions = Definitions()
     for type_, parameters in PARAMETERS.items():
         for name, parameter in parameters.items():
             for path in parameter.paths:
-                here = definitions.type(type_).root.children
+                children = definitions.type(type_).root.children
                 for step in path.split("."):
-                    element = next(one for one in here.values() if step in one.keys())  # noqa: SIM118
-                    here = definitions.children(element, element.keys()[step].code)
+                    element = next(child for child in children.values() if step in child.keys())  # noqa: SIM118
+                    children = definitions.children(element, element.keys()[step].code)
                 assert parameter.kind, name
 
 
 @pytest.mark.parametrize(("begin", "end"), [("2026-01-01", "9999-12-31"), ("0001-01-01", "2026-01-02")])
-def test_times_that_stand_for_no_end_and_no_begin(store: ResourceStore, begin: str, end: str) -> None:
+def test_extreme_dates_used_as_open_ends(store: ResourceStore, begin: str, end: str) -> None:
     store.put([{"resourceType": "Encounter", "id": "e", "period": {"start": begin, "end": end}}], 5)
     for query in ("date=gt2025", "date=lt9999-12-31", f"date=ge{begin}", f"date=le{end}"):
         assert found(store, f"Encounter?{query}") == ["e"]
@@ -211,26 +213,26 @@ def test_times_that_stand_for_no_end_and_no_begin(store: ResourceStore, begin: s
 
 
 @pytest.mark.parametrize("query", ["_id=" + "a," * 1001, "_page=WzFlMzAsMSxudWxsXQ", f"_page={HUGE_PAGE}"])
-def test_what_the_database_cannot_compare_is_refused(query: str) -> None:
+def test_queries_beyond_database_limits_are_rejected(query: str) -> None:
     with pytest.raises(WrongQuery, match="expected"):
         read_query("Patient", query, is_lenient=False)
 
 
 def test_a_change_of_tags_and_profiles_is_a_new_version(store: ResourceStore) -> None:
     tagged = {"resourceType": "Device", "id": "1", "meta": {"tag": [{"code": "x"}], "versionId": "9"}}
-    first, second, again = store.put([{**tagged, "meta": {}}, tagged, tagged], 5)
-    assert (first.version, second.version, again) == (1, 2, second)
+    first, second, repeated = store.put([{**tagged, "meta": {}}, tagged, tagged], 5)
+    assert (first.version, second.version, repeated) == (1, 2, second)
     assert found(store, "Device?_tag=x") == ["1"]
 
 
-def test_what_is_too_old_goes_though_nothing_comes(store: ResourceStore) -> None:
+def test_old_resources_expire_without_new_writes(store: ResourceStore) -> None:
     store.limit(keep_ns=50, size_max=1_000_000)
     store.remove_old(52)
     assert found(store, "Patient") == []
     assert found(store, "Observation") == ["1", "2", "3"]
 
 
-def test_what_callers_write_makes_room_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_writes_also_trigger_eviction(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.fhir.server.store.PRUNE_EVERY", 1)
     store = ResourceStore(tmp_path)
     store.limit(keep_ns=1000, size_max=300)
@@ -241,7 +243,7 @@ def test_what_callers_write_makes_room_too(tmp_path: Path, monkeypatch: pytest.M
     store.close()
 
 
-def test_a_page_of_large_resources_is_a_short_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_page_size_is_limited_in_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.fhir.server.store.PAGE_BYTES_MAX", 2500)
     store = ResourceStore(tmp_path)
     sizes = [1000, 1000, 1000, 5000, 10]
@@ -250,7 +252,7 @@ def test_a_page_of_large_resources_is_a_short_one(tmp_path: Path, monkeypatch: p
     while query is not None:
         page = store.search(query)
         assert page.total == 5
-        pages.append("".join(one.id for one in page.resources))
+        pages.append("".join(stored.id for stored in page.resources))
         query = None if page.following is None else query._replace(cursor=page.following)
     assert pages == ["01", "2", "3", "4"]
     store.close()

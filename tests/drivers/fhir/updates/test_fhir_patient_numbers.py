@@ -14,7 +14,9 @@ A, B = "A^^^CLINIC", "B^^^CLINIC"
 
 
 def numbers(patients: list[Any]) -> list[str]:
-    return sorted("".join(one["value"] for one in patient["identifier"]) for patient in patients)
+    return sorted(
+        "".join(identifier["value"] for identifier in patient["identifier"]) for patient in patients
+    )
 
 
 @pytest.mark.parametrize("is_local", [False, True])
@@ -22,12 +24,15 @@ def test_any_record_number_finds_the_patient(tmp_path: Path, is_local: bool) -> 
     history = adt("A01"), adt("A08", {3: f"{B}~{A}"}), adt("A40", {3: B}, {}, f"MRG|{A}"), adt("A03", {3: B})
     of = local(tmp_path, *history) if is_local else remote(*history)
     assert (numbers(of("Patient")), "link" in of("Patient")[0]) == (["AB"], False)
-    assert [one["status"] for one in of("Encounter")] == ["finished"]
+    assert [visit["status"] for visit in of("Encounter")] == ["finished"]
 
 
 def test_a_correction_finds_the_patient_by_a_later_number() -> None:
     of = remote(oru(8, "F", "old"), oru(8, "C", "new", f"{B}~{A}"))
-    assert (len(of("Patient")), [one["valueString"] for one in of("Observation")]) == (1, ["new"])
+    assert (len(of("Patient")), [observation["valueString"] for observation in of("Observation")]) == (
+        1,
+        ["new"],
+    )
 
 
 @pytest.mark.parametrize(
@@ -45,7 +50,7 @@ def test_a_merge_may_list_the_retired_number(listed: str, is_known: bool) -> Non
     merge = adt("A40", {3: listed}, {}, f"MRG|{A}")
     of = remote(adt("A01"), *[adt("A28", {3: B})] * is_known, merge, merge, adt("A08", {3: f"{B}~{A}"}))
     assert numbers(of("Patient")) == ["A", "B"]
-    assert [one.get("active") for one in of("Patient")] == [False, None]
+    assert [patient.get("active") for patient in of("Patient")] == [False, None]
 
 
 @pytest.mark.parametrize("is_local", [False, True])
@@ -55,6 +60,6 @@ def test_a_new_number_keeps_the_demographics(tmp_path: Path, is_local: bool) -> 
         adt("A47", {3: B, 5: "ROE", 8: NULL}, {}, f"MRG|{A}"),
     )
     of = local(tmp_path, *history) if is_local else remote(*history)
-    (new,) = [one for one in of("Patient") if one.get("active") is not False]
+    (new,) = [patient for patient in of("Patient") if patient.get("active") is not False]
     assert (numbers([new]), new["birthDate"], "gender" in new) == (["BD"], "1970-01-31", False)
     assert new["name"] == [{"family": "ROE"}]

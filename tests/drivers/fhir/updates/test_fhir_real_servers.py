@@ -40,24 +40,28 @@ class KeepsMeta(Server):
             return await super().answer(request, host, bound)
         if self.meta_delete_status == 200:
             meta = self.kept["/".join(request.target.split("/")[-3:-1])]["meta"]
-            gone = read_json(request.body)["parameter"][0]["valueMeta"]["security"]
-            meta["security"] = [one for one in meta["security"] if one not in gone]
+            removed = read_json(request.body)["parameter"][0]["valueMeta"]["security"]
+            meta["security"] = [label for label in meta["security"] if label not in removed]
         return Response(status=self.meta_delete_status)
 
-    def _write(self, place: str, resource: Resource) -> None:
-        stored = self.kept.get(place, {})
+    def _write(self, path: str, resource: Resource) -> None:
+        stored = self.kept.get(path, {})
         if {**stored, "meta": None} != {**resource, "meta": None}:
             labels = resource.get("meta", {}).get("security") or stored.get("meta", {}).get("security")
             meta = {**resource.get("meta", {}), **({"security": labels} if labels else {})}
-            super()._write(place, {**resource, "meta": meta})
+            super()._write(path, {**resource, "meta": meta})
 
 
 def test_own_writes_are_found_before_they_are_indexed() -> None:
     server = SlowIndex()
     history = adt("A01"), adt("A03"), oru(8, "F", "old"), oru(7, "C", "new")
     assert server.send(*history) == [None] * 4
-    assert [one["status"] for one in server.of("Encounter")] == ["finished"]
-    live = [one["valueString"] for one in server.of("Observation") if one["status"] != "entered-in-error"]
+    assert [encounter["status"] for encounter in server.of("Encounter")] == ["finished"]
+    live = [
+        observation["valueString"]
+        for observation in server.of("Observation")
+        if observation["status"] != "entered-in-error"
+    ]
     assert (live, len(server.writes)) == (["new"], 4)
 
 
@@ -86,7 +90,7 @@ def test_an_unexplained_conflict_is_retried_for_a_limited_time() -> None:
     timer.retry_or_expire(document, "conflict")
 
 
-def test_an_ambiguous_patient_is_refused_at_once() -> None:
+def test_ambiguous_patient_is_rejected_at_once() -> None:
     server = Server()
     server.send(adt("A01"))
     server.kept["Patient/twin"] = {**server.of("Patient")[0], "id": "twin"}
@@ -94,7 +98,7 @@ def test_an_ambiguous_patient_is_refused_at_once() -> None:
     assert "412" in str(server.send(oru(8, "F", "1"))[0])
 
 
-def test_the_oldest_writes_are_forgotten() -> None:
+def test_oldest_recent_writes_are_evicted() -> None:
     recent = RecentWrites()
     for number in range(RESOURCES_MAX + 1):
         patient = {"resourceType": "Patient", "identifier": [{"system": "s", "value": str(number)}]}
@@ -125,5 +129,5 @@ def test_the_newest_message_decides_the_security_label(history: list[Any], is_re
 def test_a_label_that_cannot_be_removed_is_reported() -> None:
     server = KeepsMeta()
     server.meta_delete_status = 404
-    _, refusal = server.send(*(adt("A08", {}, {}, segment("PV2", {22: value})) for value in "YN"))
-    assert "keeps a security label" in str(refusal)
+    _, rejection = server.send(*(adt("A08", {}, {}, segment("PV2", {22: value})) for value in "YN"))
+    assert "keeps a security label" in str(rejection)

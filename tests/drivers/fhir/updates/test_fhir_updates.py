@@ -42,17 +42,19 @@ def message(fields: dict[str, dict[int, str]]) -> Any:
 def applied(*bundles: Any) -> list[Any]:
     """Return the patient and the visit after these transactions, merged without a server."""
     state: list[Any] = [None, None]
-    for one in bundles:
+    for transaction in bundles:
         state = [
             merged(stored, entry["resource"], instructions_of(entry), now_s=2e9)
-            for stored, entry in zip(state, one["entry"], strict=True)
+            for stored, entry in zip(state, transaction["entry"], strict=True)
         ]
     return state
 
 
 def content(resources: list[Any]) -> list[str]:
     ignored = {"meta.source", "subject", "status"}
-    return sorted(str(piece) for one in resources for piece in pieces_of(one) if piece.part not in ignored)
+    return sorted(
+        str(piece) for resource in resources for piece in pieces_of(resource) if piece.part not in ignored
+    )
 
 
 def at(minute: int) -> str:
@@ -61,20 +63,20 @@ def at(minute: int) -> str:
 
 def test_each_field_stays_when_empty_and_only_it_is_deleted_by_a_null() -> None:
     full = message(FIELDS)
-    whole = content(applied(full))
+    complete = content(applied(full))
     for name, fields in FIELDS.items():
         for number, value in fields.items():
             rest = content(applied(message({**FIELDS, name: {**fields, number: ""}})))
-            assert rest != whole, (name, number)
+            assert rest != complete, (name, number)
             assert content(applied(full, message({name: {number: NULL}}))) == rest, (name, number)
-            assert content(applied(full, message({name: {number: value}}))) == whole, (name, number)
+            assert content(applied(full, message({name: {number: value}}))) == complete, (name, number)
 
 
 def test_the_transaction_is_valid_for_receivers_that_do_not_merge() -> None:
     nulls = {name: dict.fromkeys(fields, NULL) for name, fields in FIELDS.items()}
-    for one in (message(FIELDS), message(nulls)):
-        assert errors_in(json.dumps(one).encode()) == []
-        assert [entry["request"]["method"] for entry in one["entry"]] == ["PUT", "PUT"]
+    for transaction in (message(FIELDS), message(nulls)):
+        assert errors_in(json.dumps(transaction).encode()) == []
+        assert [entry["request"]["method"] for entry in transaction["entry"]] == ["PUT", "PUT"]
     assert "telecom" not in message(nulls)["entry"][0]["resource"]
 
 
@@ -87,9 +89,9 @@ def test_a_transfer_changes_only_what_it_names(tmp_path: Path, is_local: bool) -
     of = local(tmp_path, *history) if is_local else remote(*history)
     (patient,), (visit,) = of("Patient"), of("Encounter")
     assert (patient["birthDate"], patient["gender"], "telecom" in patient) == ("1970-01-31", "female", False)
-    assert [one["value"] for one in patient["identifier"]] == ["A", "X"]
+    assert [identifier["value"] for identifier in patient["identifier"]] == ["A", "X"]
     assert (visit["status"], visit["class"]["code"], len(visit["participant"])) == ("in-progress", "IMP", 1)
-    assert [one["location"]["display"] for one in visit["location"]] == ["W2"]
+    assert [location["location"]["display"] for location in visit["location"]] == ["W2"]
     assert visit["subject"] == {"reference": f"Patient/{patient['id']}"}
 
 
@@ -129,7 +131,7 @@ def test_a_date_of_zeros_is_an_empty_field(zeros: str) -> None:
     ],
 )
 def test_the_status_of_a_visit(events: str, status: str) -> None:
-    steps = [one.partition("@") for one in events.split()]
+    steps = [step.partition("@") for step in events.split()]
     _, visit = applied(*(adt(event, {}, {2: "I"}, at=at(int(minute or 0))) for event, _, minute in steps))
     assert visit["status"] == status
 
@@ -156,7 +158,7 @@ def test_a_cancelled_discharge_has_no_end() -> None:
     ],
 )
 def test_a_deleted_person_is_not_active(events: str, active: bool | None) -> None:
-    steps = [one.partition("@") for one in events.split()]
+    steps = [step.partition("@") for step in events.split()]
     patient, _ = applied(*(adt(event, at=at(int(minute or 0))) for event, _, minute in steps))
     assert patient.get("active") is active
 
@@ -191,7 +193,7 @@ def test_only_a_certainly_older_message_is_held_back(first: str, second: str, is
     assert (patient["gender"] == "male") is is_applied
 
 
-def test_the_recorded_time_counts_before_that_of_the_header() -> None:
+def test_recorded_time_takes_precedence_over_header_time() -> None:
     resent = adt("A08", {8: "M"}, {}, f"EVN||{at(1)}", at=at(3))
     assert applied(adt("A08", {8: "F"}, at=at(2)), resent)[0]["gender"] == "female"
 
@@ -206,8 +208,8 @@ def test_times_fit_into_the_server_and_only_grow() -> None:
     read = PartTimes(f"{times.source()}#request")
     for part, time in expected.items():
         assert time is not None
-        assert (kept := read.get(part)) is not None
-        assert kept >= time
+        assert (stored := read.get(part)) is not None
+        assert stored >= time
     assert read.get("part23") == expected["part23"]
 
 
@@ -223,46 +225,50 @@ def test_a_concurrent_change_and_unknown_elements_survive() -> None:
     server = Server()
     server.send(adt("A01", {13: "11", 17: "CHR"}))
     (patient,) = server.of("Patient")
-    theirs = {
+    foreign = {
         "identifier": [*patient["identifier"], {"system": "urn:other", "value": "9"}],
         "extension": [*patient["extension"], {"url": "https://other.example/x", "valueString": "x"}],
         "telecom": [*patient["telecom"], {"system": "email", "value": "a@b.example"}],
         "managingOrganization": {"display": "Other"},
     }
-    server.before_write = lambda: server.change("Patient", **theirs) if len(server.writes) == 2 else None
+    server.before_write = lambda: server.change("Patient", **foreign) if len(server.writes) == 2 else None
     assert server.send(adt("A08", {8: "F", 13: "11", 17: "CHR"})) == [None]
     (patient,) = server.of("Patient")
-    assert patient == {**patient, **theirs, "gender": "female"}
-    assert [one["entry"][0]["request"].get("ifMatch") for one in server.writes] == [None, 'W/"1"', 'W/"2"']
-    assert not any("link" in entry for one in server.writes for entry in one["entry"])
+    assert patient == {**patient, **foreign, "gender": "female"}
+    assert [write["entry"][0]["request"].get("ifMatch") for write in server.writes] == [
+        None,
+        'W/"1"',
+        'W/"2"',
+    ]
+    assert not any("link" in entry for write in server.writes for entry in write["entry"])
 
 
 def test_a_concurrent_create_is_merged_into() -> None:
-    server, ours = Server(), adt("A01", {8: "F"})
-    theirs = {**ours["entry"][0]["resource"], "id": "x", "gender": "unknown", "birthDate": "1970"}
-    server.before_write = lambda: server.kept.update({"Patient/x": server.kept.get("Patient/x", theirs)})
-    assert server.send(ours) == [None]
+    server, transaction = Server(), adt("A01", {8: "F"})
+    foreign = {**transaction["entry"][0]["resource"], "id": "x", "gender": "unknown", "birthDate": "1970"}
+    server.before_write = lambda: server.kept.update({"Patient/x": server.kept.get("Patient/x", foreign)})
+    assert server.send(transaction) == [None]
     (patient,), (_,) = server.of("Patient"), server.of("Encounter")
     assert (patient["gender"], patient["birthDate"]) == ("female", "1970")
 
 
-def test_endless_conflicts_are_retried_later_and_ambiguous_conditions_are_refused() -> None:
+def test_endless_conflicts_are_retried_and_ambiguous_conditions_rejected() -> None:
     server = Server()
     server.send(adt("A01"))
     server.before_write = lambda: server.change("Patient")
     with pytest.raises(ExceptionGroup) as raised:
         server.send(adt("A08"))
-    assert raised.group_contains(LinkError, match="newer version each time")
+    assert raised.group_contains(LinkError, match="repeated version conflicts")
     server.kept["Patient/twin"] = {**server.of("Patient")[0], "id": "twin"}
     assert "several resources of type Patient" in str(server.send(adt("A08"))[0])
 
 
 def test_a_bundle_without_instructions_replaces_as_before() -> None:
-    server, plain = Server(), adt("A08")
-    for entry in plain["entry"]:
+    server, without_instructions = Server(), adt("A08")
+    for entry in without_instructions["entry"]:
         del entry["link"]
-    server.send(adt("A01", {8: "F"}), plain)
-    assert (server.writes[1], "gender" in server.of("Patient")[0]) == (plain, False)
+    server.send(adt("A01", {8: "F"}), without_instructions)
+    assert (server.writes[1], "gender" in server.of("Patient")[0]) == (without_instructions, False)
 
 
 @pytest.mark.parametrize("is_local", [False, True])
@@ -275,12 +281,14 @@ def test_merges_keep_data_links_and_visits(tmp_path: Path, is_local: bool) -> No
         adt("A03", survivor, at=at(4)),
     )
     of = local(tmp_path, *history) if is_local else remote(*history)
-    patients = {one["identifier"][0]["value"]: one for one in of("Patient")}
+    patients = {patient["identifier"][0]["value"]: patient for patient in of("Patient")}
     assert (patients["A"]["active"], patients["A"]["birthDate"]) == (False, "1970-01-31")
-    assert [one["other"]["reference"] for one in patients["B"]["link"]] == [
+    assert [link["other"]["reference"] for link in patients["B"]["link"]] == [
         f"Patient/{patients[old]['id']}" for old in "AC"
     ]
-    assert [one["status"] for one in of("Encounter") if one["identifier"][0]["value"] == "V"] == ["finished"]
+    assert [
+        encounter["status"] for encounter in of("Encounter") if encounter["identifier"][0]["value"] == "V"
+    ] == ["finished"]
 
 
 def test_a_visit_number_that_is_reused_for_another_patient_is_another_visit() -> None:

@@ -56,17 +56,17 @@ class Server(SimulatedServer):
         return await super().answer(request, host, bound)
 
     def of(self, type_: str) -> list[Any]:
-        return [one for one in self.kept.values() if one["resourceType"] == type_]
+        return [resource for resource in self.kept.values() if resource["resourceType"] == type_]
 
     def change(self, type_: str, **elements: object) -> None:
         """Update the only resource of a type, as another system would."""
-        (one,) = self.of(type_)
-        self._write(f"{type_}/{one['id']}", {**one, **elements})
+        (resource,) = self.of(type_)
+        self._write(f"{type_}/{resource['id']}", {**resource, **elements})
 
     def send(self, *bundles: object) -> list[str | None]:
         async def work() -> list[str | None]:
-            async with _listening(self) as port, destination(port, timeout="60s") as one:
-                return [await one.send(outgoing(each, number)) for number, each in enumerate(bundles)]
+            async with _listening(self) as port, destination(port, timeout="60s") as client:
+                return [await client.send(outgoing(item, number)) for number, item in enumerate(bundles)]
 
         return asyncio.run(work())
 
@@ -100,8 +100,8 @@ def remote(*bundles: object) -> Callable[[str], list[Any]]:
 
 def local(folder: Path, *bundles: object) -> Callable[[str], list[Any]]:
     """As `remote`, for the gateway's own server."""
-    refusals, store = kept(folder, *bundles)
+    rejections, store = kept(folder, *bundles)
     resources = {type_: found(store, type_) for type_ in ("Patient", "Encounter")}
     store.close()
-    assert refusals == [None] * len(bundles)
+    assert rejections == [None] * len(bundles)
     return resources.__getitem__
