@@ -1,4 +1,6 @@
-"""Finding the description of a structure: in a DataTypeDefinition or a dictionary, by any references."""
+"""Looking up a structure's description in a DataTypeDefinition or a type dictionary, whichever references
+exist.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +90,7 @@ def test_layouts_of_a_dictionary_are_read_and_written(fields, more, octets, valu
 
 
 @given(st.data())
-def test_a_damaged_dictionary_is_a_structure_or_a_value_error(data):
+def test_corrupt_dictionary_parses_or_raises_value_error(data):
     text = document(MASK + '<opc:Field Name="A" TypeName="tns:Recipe" SwitchField="Has"/>')
     start = data.draw(st.integers(0, len(text)))
     damaged = text[:start] + data.draw(st.binary(max_size=4)) + text[start + data.draw(st.integers(0, 20)) :]
@@ -187,7 +189,7 @@ def test_a_dictionary_may_use_types_of_another():
         (Refused("Read", StatusCode.BadResponseTooLarge), "BadResponseTooLarge"),
     ],
 )
-def test_an_unusable_dictionary_is_the_reason_of_the_tag(dictionary, reason):
+def test_unusable_dictionary_is_reported_as_tag_reason(dictionary, reason):
     result = look_up(AddressSpace().describe(dictionary))
     assert result.value is None
     assert reason in result.reason

@@ -1,4 +1,4 @@
-"""Write: what becomes a command, what is refused before, and what its result is to the client."""
+"""The Write service: validation, conversion to commands, and the status codes of command results."""
 
 import pytest
 
@@ -24,8 +24,8 @@ def write(site, *values, session=None, **more):
         structures.WriteValue(**({"node_id": node, "attribute_id": 13, "value": value} | more))
         for node, value in values
     ]
-    answer = site.ask(structures.WriteRequest(nodes_to_write=nodes), session)
-    return answer if isinstance(answer, int) else list(answer.results)
+    response = site.ask(structures.WriteRequest(nodes_to_write=nodes), session)
+    return response if isinstance(response, int) else list(response.results)
 
 
 def test_a_value_becomes_a_command(site):
@@ -64,7 +64,7 @@ def test_one_device_gets_its_values_in_order(site):
         (NodeId(0, 2255), TEN, {}, StatusCode.BadNotWritable),
     ],
 )
-def test_what_never_becomes_a_command(site, node, value, more, status):
+def test_invalid_write_is_rejected_without_command(site, node, value, more, status):
     assert write(site, (node, value), **more) == [status]
     assert site.commands.seen == []
 
@@ -80,7 +80,7 @@ def test_a_value_is_written_in_the_type_that_the_variable_has(tmp_path):
 def test_text_that_was_not_utf_8_does_not_reach_the_device(tmp_path):
     text = SITE.replace("length: 8}", "length: 8, write: {}}")
     site, name = ServedSite(tmp_path, '{"press-1/name": {write: true}}', text), point("press-1/name")
-    garbled, right = (Variant(BuiltInType.STRING, one) for one in ("Gr\ufffd\ufffde", "Größe"))
+    garbled, right = (Variant(BuiltInType.STRING, string) for string in ("Gr\ufffd\ufffde", "Größe"))
     assert write(site, (name, DataValue(garbled)), (name, DataValue(right))) == [
         StatusCode.BadTypeMismatch,
         0,
@@ -90,7 +90,7 @@ def test_text_that_was_not_utf_8_does_not_reach_the_device(tmp_path):
     assert (argument.accepts(garbled), argument.accepts(right)) == (False, True)
 
 
-def test_a_viewer_writes_nothing(site):
+def test_viewer_cannot_write(site):
     assert write(site, (SP, TEN), session=Session(Role.VIEWER)) == [StatusCode.BadUserAccessDenied]
     assert site.commands.seen == []
 
@@ -107,30 +107,30 @@ def test_a_viewer_writes_nothing(site):
         ({"outcome": Outcome.EXPIRED}, StatusCode.BadTimeout),
     ],
 )
-def test_the_result_of_the_command_is_the_answer(site, result, status):
+def test_command_result_maps_to_status(site, result, status):
     site.commands.result = result
     assert write(site, (SP, TEN)) == [status]
 
 
-def test_every_refusal_has_a_status(site):
+def test_every_rejection_cause_has_bad_status(site):
     for cause in RefusalCause:
         site.commands.result = {"outcome": Outcome.REJECTED, "cause": cause}
         assert write(site, (SP, TEN))[0] & 0x80000000
 
 
-def test_too_much_at_once(site):
+def test_empty_and_oversized_requests_are_rejected(site):
     assert write(site) == StatusCode.BadNothingToDo
     assert write(site, *[(SP, TEN)] * 1001) == StatusCode.BadTooManyOperations
     assert site.commands.seen == []
 
 
-def test_refusals_are_counted_in_the_status_and_said_once(site, caplog):
+def test_rejections_are_counted_and_logged_once(site, caplog):
     site.commands.result = {"outcome": Outcome.REJECTED, "cause": RefusalCause.VALUE, "reason": "above 90 °C"}
     for _ in range(3):
         write(site, (SP, TEN), (point("press-1/temp"), TEN))
     assert site.server.report(0).wire.refusals == {"BadNotWritable": 3, "BadOutOfRange": 3}
-    said = [(record.client, record.reason) for record in caplog.records]
-    assert sorted(said) == [
-        ("10.0.0.5", "a write to 'press-1/temp'"),
-        ("10.0.0.5", "a write to press-1/sp: above 90 °C"),
+    logged = [(record.client, record.reason) for record in caplog.records]
+    assert sorted(logged) == [
+        ("10.0.0.5", "write to 'press-1/temp'"),
+        ("10.0.0.5", "write to press-1/sp: above 90 °C"),
     ]

@@ -20,7 +20,7 @@ _PORT = re.compile(r"pseudotty: (\S+)")
 
 @contextmanager
 def _started(command, folder):
-    """What it prints is in the file that this gives."""
+    """Run `command`, and yield the path of the file that receives its output."""
     log = folder / "board.log"
     with log.open("wb") as out:
         board = subprocess.Popen(
@@ -35,19 +35,24 @@ def _started(command, folder):
 
 @contextmanager
 def linux_board(kind, folder):
-    """Its serial port, or its log where `kind` is udp. Its flash memory is a file in the folder."""
+    """Start a board as a Linux program and yield its serial port.
+
+    For the kind `udp`, also wait until it listens. Its flash memory is a file in `folder`.
+    """
     program = Path(require("zephyr-native")) / f"{RELEASE}_native_sim_{kind}.exe"
     program.chmod(0o755)
     with _started([str(program)], folder) as log:
-        said = until(lambda: _PORT.search(log.read_text(errors="replace")), "the board tells its serial port")
+        port_match = until(
+            lambda: _PORT.search(log.read_text(errors="replace")), "the board prints its serial port"
+        )
         if kind == "udp":
             until(lambda: "smp_udp: Started" in log.read_text(errors="replace"), "the board listens")
-        yield said[1]
+        yield port_match[1]
 
 
 @contextmanager
 def microbit(folder):
-    """An emulated board with the bootloader MCUboot: the address of its serial port."""
+    """Start an emulated board with the MCUboot bootloader, and yield the address of its serial port."""
     parts = read_hex((Path(require("zephyr")) / f"{MICROBIT}.merged.hex").read_text())
     port, debugger, control = free_port(), free_port(), free_port()
     serial = f"socket,id=serial,host={LOOPBACK},port={port},server=on,wait=off"
@@ -70,9 +75,9 @@ def is_open(port):
     return True
 
 
-def probe(*words):
-    """What `gateway probe rtos` prints, and its exit code."""
-    command = [sys.executable, "-m", "gateway.cli.main", "probe", "rtos", *words]
+def probe(*args):
+    """Run `gateway probe rtos` and return its exit code and output."""
+    command = [sys.executable, "-m", "gateway.cli.main", "probe", "rtos", *args]
     done = subprocess.run(
         command,
         cwd=ROOT,

@@ -1,12 +1,12 @@
-"""Zephyr's program takes port 1337 of every address: `run_apart` gives it a network of its own."""
+"""Zephyr's program binds port 1337 on all addresses, so `run_apart` runs this in an isolated network."""
 
 from tests.drivers.rtos.boards import linux_board, probe
 
 
 def ask_over_udp(folder):
     with linux_board("udp", folder):
-        code, said = probe("--host", "127.0.0.1", "tasks")
-        assert code == 0, said
-        assert "smp_udp4" in said
-    code, said = probe("--host", "127.0.0.1", "tasks")
-    assert (code, said) == (1, "127.0.0.1:1337: port unreachable: nothing listens there\n")
+        code, output = probe("--host", "127.0.0.1", "tasks")
+        assert code == 0, output
+        assert "smp_udp4" in output
+    code, output = probe("--host", "127.0.0.1", "tasks")
+    assert (code, output) == (1, "127.0.0.1:1337: port unreachable: nothing is listening on that port\n")

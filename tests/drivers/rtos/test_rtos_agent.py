@@ -22,7 +22,7 @@ CONTROLS = {
 
 
 @pytest.mark.long
-def test_it_is_controlled_for_some_time(tmp_path, make_gateway):  # noqa: F811 - as above
+def test_board_controls_and_lease_expiry(tmp_path, make_gateway):  # noqa: F811 - as above
     with boiler_board(tmp_path) as port:
         config = site(port, key_file="board.key")
         config["devices"]["boiler"] = {"link": "board", "watch": "health", "tags": CONTROLS}
@@ -45,21 +45,21 @@ def test_it_is_controlled_for_some_time(tmp_path, make_gateway):  # noqa: F811 -
         assert write(gateway, True, "flush") == ("sent", "")
         until(lambda: value("flushes") == 1, "the job has run")
         assert write(gateway, False, "flush")[0] == "rejected"
-        assert "lets nobody do this" in write(gateway, True, "suspended")[1]
+        assert "permits this only if it is declared" in write(gateway, True, "suspended")[1]
         assert "access denied" in write(gateway, True, "control")[1]
         outcome, reason = write(gateway, True, "masked")
         assert outcome == "rejected"
         assert "cannot mask interrupts here; it offers " in reason
 
 
-def test_its_application_is_read_and_written(tmp_path, make_gateway):  # noqa: F811 - as above
+def test_application_points_are_read_and_written(tmp_path, make_gateway):  # noqa: F811 - as above
     with boiler_board(tmp_path) as port:
         gateway = make_gateway(site(port, key_file="board.key"))
         (gateway.config_dir / "board.key").write_text(f"{KEY}\n")
         (gateway.config_dir / "hmi.token").write_text(TOKEN)
         gateway.start()
         points = until(
-            lambda: (found := gateway.points())["boiler/runs"]["quality"] == "good" and found,
+            lambda: (current := gateway.points())["boiler/runs"]["quality"] == "good" and current,
             "the board is read",
         )
         assert 15 < points["boiler/temperature"]["value"] < 90
@@ -70,4 +70,7 @@ def test_its_application_is_read_and_written(tmp_path, make_gateway):  # noqa: F
         assert write(gateway, 72.5) == ("verified", "")
         until(lambda: gateway.points()["boiler/setpoint"]["value"] == 72.5, "it shows what was written")
         outcome, reason = write(gateway, 5)
-        assert (outcome, reason) == ("rejected", "the board refuses: the firmware refuses this value now")
+        assert (outcome, reason) == (
+            "rejected",
+            "rejected by the board: the firmware currently rejects this value",
+        )

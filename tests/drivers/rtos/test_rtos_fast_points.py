@@ -1,4 +1,4 @@
-"""A board whose points change faster than its line can tell them."""
+"""A board whose points change faster than its connection can transfer them."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ POINTS = 100
 
 
 class BusyAgent:
-    """Tells ten points a time, and has always more."""
+    """An agent that returns ten points per request and always has more."""
 
     def __init__(self):
         self.asked = 0
@@ -20,11 +20,11 @@ class BusyAgent:
 
     async def values(self, cursor):
         self.asked += 1
-        told = [PointValue(number=(cursor + at) % POINTS, value=cursor, age_ms=0) for at in range(10)]
-        return ChangedValues(tuple(told), cursor + 10, 7, True)
+        changed = [PointValue(number=(cursor + at) % POINTS, value=cursor, age_ms=0) for at in range(10)]
+        return ChangedValues(tuple(changed), cursor + 10, 7, True)
 
 
-def test_a_scan_ends_and_the_next_one_goes_on():
+def test_scan_ends_and_next_scan_resumes():
     agent = BusyAgent()
     points = BoardPoints(agent, SystemClock())
     asyncio.run(points.refresh())

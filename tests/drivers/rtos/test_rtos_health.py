@@ -1,4 +1,4 @@
-"""Whether a board is healthy, as an update of its firmware asks it."""
+"""The health check that a firmware update runs on a board."""
 
 import pytest
 
@@ -11,12 +11,12 @@ from tests.firmware_bridge.agent_rig import asked
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
-def test_a_board_that_starts_anew_by_itself_is_not_healthy(tmp_path):
-    async def look(board, agent):
+def test_board_that_restarts_unexpectedly_is_unhealthy(tmp_path):
+    async def check(board, agent):
         health = HealthCheck(agent, Firmware("boiler", board, agent, SystemClock()))
         assert await health.look() == ""
         await agent.open_service(10_000)
         await standard.reset(board)
-        assert await health.look() == "it started anew by itself"
+        assert await health.look() == "it restarted unexpectedly"
 
-    asked(look, tmp_path)
+    asked(check, tmp_path)

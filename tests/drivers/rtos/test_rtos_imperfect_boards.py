@@ -55,10 +55,12 @@ def read(responses, *addresses, float_points=()):
     return run(main())
 
 
-def test_zeros_for_what_is_not_measured_are_no_values():
+def test_zeros_for_unmeasured_figures_are_bad():
     task = {"prio": 2, "tid": 1, "state": 2, "stksiz": 512, "stkuse": 0, "runtime": 0, "cswcnt": 0}
     figures = ("stack_size", "stack_free", "stack_used", "load")
-    size, free, used, load = read({TASKSTAT: {"tasks": {"a": task}}}, *[f"task:a.{one}" for one in figures])
+    size, free, used, load = read(
+        {TASKSTAT: {"tasks": {"a": task}}}, *[f"task:a.{figure}" for figure in figures]
+    )
     assert (size.value, size.quality) == (2048, q.GOOD)
     assert free.quality == used.quality == load.quality == q.BAD | q.CONFIG_FAULT
     assert "CONFIG_INIT_STACKS" in free.reason
@@ -79,7 +81,7 @@ def test_a_pool_without_its_counts_is_not_shown_as_empty():
         pytest.param({"log": 200, "main": 127}, 9, {"main": 127, "log": 200}, id="Mynewt without idle"),
     ],
 )  # fmt: skip
-def test_priorities_are_ranked_as_their_system_means_them(priorities, switches, ranking):
+def test_priorities_are_ranked_per_operating_system(priorities, switches, ranking):
     tasks = {name: {"prio": priority, "cswcnt": switches} for name, priority in priorities.items()}
     listed = run(read_tasks(ScriptedBoard({TASKSTAT: {"tasks": tasks}})))
     assert [(task.name, task.priority) for task in listed] == list(ranking.items())
@@ -91,17 +93,17 @@ GROUPS = {
 }
 
 
-def test_a_group_of_statistics_that_does_not_fit_is_named_beside_the_others():
+def test_oversized_statistics_group_is_reported_and_others_are_read():
     motor, net = run(statistics(ScriptedBoard(GROUPS), ()))
     assert motor.split() == ["motor.starts", "3"]
-    assert net.startswith("group net: the answer does not fit")
+    assert net.startswith("group net: the response does not fit")
     with pytest.raises(GatewayError, match=r"group net: .*NETBUF_SIZE"):
         run(statistics(ScriptedBoard(GROUPS), ["net"]))
     net, motor = read(GROUPS, "statistic:net.sent", "statistic:motor.starts")
     assert (net.quality, motor.value) == (q.BAD | q.CONFIG_FAULT, 3)
 
 
-def test_a_busy_board_has_not_lost_its_address():
+def test_busy_board_is_device_failure_not_missing_address():
     assert read({STATISTIC: errors.BUSY}, "statistic:motor.starts")[0].quality == q.BAD | q.DEVICE_FAILURE
 
 
@@ -110,7 +112,7 @@ def test_an_incomplete_list_of_tasks_gives_no_ranks_or_loads():
     addresses = ("task:a.stack_free", "task:a.rank", "task:a.load", "task:b.state")
     free, *others = read(with_agent(listing, system="Zephyr 4.4"), *addresses)
     assert free.value == 100
-    assert all(one.value is None and "raise EDGE_ZEPHYR_THREADS" in one.reason for one in others)
+    assert all(figure.value is None and "raise EDGE_ZEPHYR_THREADS" in figure.reason for figure in others)
 
 
 def test_older_freertos_firmware_without_tasks_has_too_many():
@@ -118,7 +120,7 @@ def test_older_freertos_firmware_without_tasks_has_too_many():
     assert "raise EDGE_FREERTOS_TASKS" in read(responses, "task:a.state")[0].reason
 
 
-def test_extreme_values_cost_only_their_own_tags():
+def test_extreme_values_affect_only_their_own_tags():
     values = {"infinite": math.inf, "as_float": 2**53 + 1, "as_int": 2**53 + 1, "exact": 2**60}
     responses = {
         (GROUP, POINTS): {"points": [[name, "", 0, 0] for name in values]},
@@ -134,12 +136,12 @@ def test_extreme_values_cost_only_their_own_tags():
     assert [figure.value for figure in figures] == [None, None, 2**53 + 1, 2**60, None]
 
 
-def test_health_tags_are_found_when_a_silent_board_answers():
-    def silent(_body):
+def test_health_tags_are_discovered_when_board_starts_responding():
+    def no_response(_body):
         raise NoAnswer("no answer")
 
     async def main():
-        board, tags = ScriptedBoard({TASKSTAT: silent}), {}
+        board, tags = ScriptedBoard({TASKSTAT: no_response}), {}
         agent = AgentClient(board)
         finder = HealthTagFinder("boiler", board, agent, Firmware("boiler", board, agent, LoopClock()))
         finder.take_tags = lambda _device, found: tags.update(found)
@@ -184,11 +186,11 @@ def test_a_repeated_change_is_unknown_if_the_board_denies_it_and_falls_silent():
 def test_an_expired_change_is_neither_repeated_nor_sent(lost, error, sent):
     """The first two requests of one kind are lost, which takes 4 s."""
     board, commands = simulated(), []
-    answer = board.answer
+    respond = board.answer
 
     def lossy(request, now_us):
         commands.append(read_message(request).command)
-        return None if commands[-1] == lost and commands.count(lost) <= 2 else answer(request, now_us)
+        return None if commands[-1] == lost and commands.count(lost) <= 2 else respond(request, now_us)
 
     async def work(_board, agent):
         with pytest.raises(error):

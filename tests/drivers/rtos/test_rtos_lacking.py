@@ -1,4 +1,7 @@
-"""What a board's system cannot do: the tag says what there is instead and what to do, and the others work."""
+"""A tag that the board's operating system cannot supply reports the alternatives and the remedy.
+
+Other tags work.
+"""
 
 import asyncio
 
@@ -21,14 +24,14 @@ HEAP = Heap(name="main", size_bytes=65_536, free_bytes=900, lowest_free_bytes=No
 VXWORKS = replace(BOILER, system="VxWorks 7", interrupts=(), heaps=(HEAP,))
 
 
-def test_it_is_a_fault_of_the_configuration_that_says_what_to_do():
+def test_unsupported_figure_is_config_fault_with_remedy():
     async def work(board, agent):
         clock = LoopClock()
         firmware = Firmware("boiler", board, agent, clock)
         reader = FigureReader(board, agent, firmware, BoardPoints(agent, clock), lambda: "no update")
 
         async def read(*addresses):
-            return await reader.read([read_address(one) for one in addresses])
+            return await reader.read([read_address(address) for address in addresses])
 
         temperature, free, lowest, count, load = await read(
             "point:temperature",
@@ -46,7 +49,7 @@ def test_it_is_a_fault_of_the_configuration_that_says_what_to_do():
             "Remove the tag"
         )
         assert count.reason == (
-            "boiler: VxWorks 7 cannot show its interrupts here; it offers heap:, point:. "
+            "boiler: VxWorks 7 cannot report its interrupts here; it offers heap:, point:. "
             'Remove the tag "interrupt:4.count", or declare it in the firmware'
         )
         assert load.quality == q.BAD | q.INVALID, "it is a difference, and comes with the next scan"
@@ -62,19 +65,19 @@ class WithoutAgent:
         raise NoAgent("the firmware has none")
 
 
-def test_health_has_only_tags_that_the_system_can_fill():
-    """With the agent and without it, where Zephyr's own groups tell of tasks and pools."""
+def test_health_tags_are_limited_to_supported_figures():
+    """Check with the agent, and without it, when Zephyr's own groups report tasks and pools."""
 
     async def names(board, agent):
         finder = HealthTagFinder("boiler", board, agent, Firmware("boiler", board, agent, LoopClock()))
-        found = {}
-        finder.take_tags = lambda _device, tags: found.update(tags)
+        discovered = {}
+        finder.take_tags = lambda _device, tags: discovered.update(tags)
         finder.ask()
         task = asyncio.create_task(finder.run())
         await asyncio.sleep(5)
         task.cancel()
         await asyncio.wait([task])
-        return {*found}
+        return {*discovered}
 
     async def work(board, agent):
         of_all = {"task.control.stack_free", "task.control.load", "pool.messages.lowest_free"}

@@ -1,4 +1,4 @@
-"""Commands do not delay the detection of a silent board."""
+"""Commands do not delay the detection of an unresponsive board."""
 
 import asyncio
 
@@ -21,7 +21,7 @@ def test_a_scan_behind_commands_fails_after_four_timeouts(scan, ahead, commands)
         points, loop = BoardPoints(agent, LoopClock()), asyncio.get_running_loop()
         await points.refresh()
         await agent.set_point(1, 40)
-        answer, simulation.answer = simulation.answer, lambda *_: None
+        respond, simulation.answer = simulation.answer, lambda *_: None
         start_s = loop.time()
         pending = [
             asyncio.create_task(points.refresh() if ahead == "lookup" else agent.set_point(1, 50, within_s=3))
@@ -33,7 +33,7 @@ def test_a_scan_behind_commands_fails_after_four_timeouts(scan, ahead, commands)
         assert loop.time() - start_s == pytest.approx(8, abs=0.1)
         for result in await asyncio.gather(*pending, return_exceptions=True):
             assert isinstance(result, LinkError)
-        simulation.answer = answer
+        simulation.answer = respond
         await points.refresh()
 
     asked(work, simulation)

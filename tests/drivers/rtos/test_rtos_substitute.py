@@ -1,4 +1,4 @@
-"""A board with faults: alarms of the device, and a simulated one in its place while it does not answer."""
+"""Board faults raise device alarms, and a simulated board substitutes for an unresponsive one."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tests.system.waiting import until
 pytestmark = pytest.mark.interop
 
 
-def test_faults_are_alarms_and_a_silent_board_is_replaced_by_one_that_says_so(make_gateway):  # noqa: F811 - as above
+def test_faults_raise_alarms_and_unresponsive_board_is_substituted(make_gateway):  # noqa: F811 - as above
     with simulated_board() as (board, port):
         config = site(port, timeout="300ms")
         config["devices"]["boiler"] |= {"fallback": "simulated", "watch": "health"}
@@ -27,7 +27,7 @@ def test_faults_are_alarms_and_a_silent_board_is_replaced_by_one_that_says_so(ma
             }
 
         def alarms():
-            return {one["name"] for one in gateway.get("/v1/alarms").json["alarms"]}
+            return {alarm["name"] for alarm in gateway.get("/v1/alarms").json["alarms"]}
 
         until(lambda: qualities() == {"good"}, "the board is read")
         until(lambda: write(gateway, 61) == ("verified", ""), "the board takes a value")
@@ -43,7 +43,7 @@ def test_faults_are_alarms_and_a_silent_board_is_replaced_by_one_that_says_so(ma
         print("fault silent", file=board.stdin, flush=True)
         until(lambda: qualities() == {"uncertain/substituted"}, "the simulated one stands in")
         (device,) = gateway.link("board")["devices"]
-        assert device["reason"].startswith("values are simulated, as the board does not answer: ")
+        assert device["reason"].startswith("values are simulated because the board does not respond: ")
         assert write(gateway, 62)[0] == "rejected"
 
         print("clear", file=board.stdin, flush=True)

@@ -1,4 +1,4 @@
-"""Against Zephyr 4.4 and MCUboot, which nobody here wrote."""
+"""Interoperability with Zephyr 4.4 and MCUboot."""
 
 import re
 import struct
@@ -22,53 +22,53 @@ pytestmark = pytest.mark.interop
 
 
 @pytest.mark.long
-def test_it_is_asked_by_hand_over_a_serial_port(tmp_path):
+def test_probe_over_serial_port(tmp_path):
     with linux_board("serial_bigrx", tmp_path) as port:
-        code, said = probe("--port", port, "info")
-        assert code == 0, said
-        assert "native_sim/native" in said
-        _, said = probe("--port", port, "tasks")
-        tasks = [re.split(r"\s{2,}", line) for line in said.splitlines()[1:]]
+        code, output = probe("--port", port, "info")
+        assert code == 0, output
+        assert "native_sim/native" in output
+        _, output = probe("--port", port, "tasks")
+        tasks = [re.split(r"\s{2,}", line) for line in output.splitlines()[1:]]
         assert {"#0", "idle", "sysworkq"} <= {task[0] for task in tasks}, "one has no name"
         assert [int(task[1]) for task in tasks] == sorted(int(task[1]) for task in tasks)
         assert "smp_svr_stats.ticks" in probe("--port", port, "statistics", "smp_svr_stats")[1]
-        code, said = probe("--port", port, "statistics")
-        assert code == 0, said
-        assert "smp_svr_stats.ticks" in said
-        assert re.search(r"group \w+: the answer does not fit", said)
+        code, output = probe("--port", port, "statistics")
+        assert code == 0, output
+        assert "smp_svr_stats.ticks" in output
+        assert re.search(r"group \w+: the response does not fit", output)
         assert probe("--port", port, "images") == (
             1,
-            "the board refuses: the firmware does not have this command (error 8)\n",
+            "rejected by the board: the firmware does not support this command (error 8)\n",
         )
         assert probe("--port", port, "--yes", "shell", "kernel", "version") == (0, "Zephyr version 4.4.0\n")
-        code, said = probe("--port", port, "selftest")
-        assert code == 0, said
-        assert re.search("50 echoes +works", said)
-        assert re.search("images +missing in the firmware", said)
-        code, said = probe("--port", port, "reset")
+        code, output = probe("--port", port, "selftest")
+        assert code == 0, output
+        assert re.search("50 echoes +works", output)
+        assert re.search("images +missing in the firmware", output)
+        code, output = probe("--port", port, "reset")
         assert code == 2
-        assert "--yes if it is meant" in said
+        assert "pass --yes to confirm" in output
 
 
 @pytest.mark.long
-def test_its_files_are_copied(tmp_path):
-    mine, back = tmp_path / "recipe.txt", tmp_path / "back.txt"
-    mine.write_bytes(bytes(range(256)) * 12)
+def test_files_are_uploaded_and_downloaded(tmp_path):
+    original, back = tmp_path / "recipe.txt", tmp_path / "back.txt"
+    original.write_bytes(bytes(range(256)) * 12)
     with linux_board("serial_fs", tmp_path) as port:
-        said = probe("--port", port, "--yes", "write-file", str(mine), "/lfs1/recipe.txt")
-        assert said == (0, "/lfs1/recipe.txt: 3072 bytes\n")
+        result = probe("--port", port, "--yes", "write-file", str(original), "/lfs1/recipe.txt")
+        assert result == (0, "/lfs1/recipe.txt: 3072 bytes\n")
         assert probe("--port", port, "read-file", "/lfs1/recipe.txt", str(back))[0] == 0
-        assert back.read_bytes() == mine.read_bytes()
+        assert back.read_bytes() == original.read_bytes()
         assert "no such file" in probe("--port", port, "read-file", "/lfs1/other", str(back))[1]
 
 
 @pytest.mark.long
-def test_it_is_asked_over_udp(tmp_path):
+def test_probe_over_udp(tmp_path):
     require("zephyr-native")
     run_apart(ask_over_udp, tmp_path)
 
 
-def test_its_figures_are_tags(tmp_path, make_gateway):  # noqa: F811 - as above
+def test_board_statistics_are_read_as_tags(tmp_path, make_gateway):  # noqa: F811 - as above
     tags = {
         "stack": {"at": "task:sysworkq.stack_free", "scan": "quick"},
         "state": {"at": "task:idle.state", "scan": "quick"},
@@ -108,7 +108,7 @@ def test_its_figures_are_tags(tmp_path, make_gateway):  # noqa: F811 - as above
 
 
 def with_version(image, major):
-    """The same program under another version, as imgtool signs it without a key."""
+    """Return the image with another major version, as imgtool would sign it without a key."""
     header, _, size = struct.unpack_from("<HHI", image, 8)
     changed = bytearray(image)
     changed[20] = major
@@ -117,8 +117,8 @@ def with_version(image, major):
 
 
 @pytest.mark.long
-def test_new_firmware_runs_once_and_stays_once_it_is_confirmed(tmp_path):
-    """An emulated microbit loses messages that its buffer would hold: they are sent in shorter parts."""
+def test_new_firmware_rolls_back_unless_confirmed(tmp_path):
+    """An emulated microbit loses messages that would fit its buffer, so they are sent in smaller chunks."""
     new = tmp_path / "new.signed.bin"
     image = (Path(require("zephyr")) / f"{MICROBIT}.signed.bin").read_bytes()
     new.write_bytes(with_version(image, 3)[:-1])
@@ -128,16 +128,16 @@ def test_new_firmware_runs_once_and_stays_once_it_is_confirmed(tmp_path):
 
     with microbit(tmp_path) as host:
 
-        def board(*words):
-            return probe("--transport", "serial_over_tcp", "--host", host, "--yes", *words)
+        def board(*args):
+            return probe("--transport", "serial_over_tcp", "--host", host, "--yes", *args)
 
         until(lambda: board("info")[0] == 0, "the board has started")
-        code, said = board("upload", str(new))
+        code, output = board("upload", str(new))
         assert code == 1
-        assert "cut off" in said
+        assert "truncated" in output
         new.write_bytes(with_version(image, 3))
-        code, said = board("upload", str(new))
-        assert code == 0, said
+        code, output = board("upload", str(new))
+        assert code == 0, output
         assert board("try", "3.0.0")[0] == 0
         assert slots() == [["0/0", "0.0.0", "runs,"], ["0/1", "3.0.0", "starts"]]
         board("reset")
@@ -153,7 +153,7 @@ def test_new_firmware_runs_once_and_stays_once_it_is_confirmed(tmp_path):
 
 
 def signed(image, key):
-    """The same program, signed for MCUboot with Ed25519 behind its hash."""
+    """Return the image with an Ed25519 signature for MCUboot after its hash."""
     header, protected, size = struct.unpack_from("<HHI", image, 8)
     program = image[: header + size + protected]
     digest = sha256(program).digest()
@@ -165,7 +165,7 @@ def signed(image, key):
 
 
 @pytest.mark.long
-def test_a_command_updates_it_while_the_site_allows_it(tmp_path, make_gateway):  # noqa: F811 - as above
+def test_firmware_update_command_waits_for_restart_condition(tmp_path, make_gateway):  # noqa: F811 - as above
     key = Ed25519PrivateKey.generate()
     image = with_version((Path(require("zephyr")) / f"{MICROBIT}.signed.bin").read_bytes(), 3)
     (tmp_path / "images").mkdir()
@@ -208,13 +208,15 @@ def test_a_command_updates_it_while_the_site_allows_it(tmp_path, make_gateway): 
         until(lambda: value("hall/busy") is True, "the hall is busy")
         outcome, reason = write(gateway, "4.0.0", "version")
         assert outcome == "rejected"
-        assert "foreign.bin: it is not signed with the key" in reason
+        assert "foreign.bin: it is not signed with the configured key" in reason
         assert write(gateway, "5", "version")[0] == "rejected"
         outcome, reason = write(gateway, "3.0.0", "version", within_s=200)
-        assert outcome in {"sent", "accepted"}, reason  # accepted: a busy machine still sends the image
-        waits = "a restart waits, as hall/busy is True"
+        assert outcome in {"sent", "accepted"}, reason  # accepted: a busy machine is still sending the image
+        waits = "waiting to restart: hall/busy is True"
         until(lambda: value("boiler/update") == waits, "it waits", within_s=200)
         assert value("boiler/version") == "0.0.0"
         assert write(gateway, 30, "speed", "mixer")[0] == "sent"
-        until(lambda: value("boiler/update") == "version 3.0.0 stays", "it is kept", within_s=120)
+        until(
+            lambda: value("boiler/update") == "version 3.0.0 stays", "the update is confirmed", within_s=120
+        )
         until(lambda: value("boiler/version") == "3.0.0", "the new firmware runs")

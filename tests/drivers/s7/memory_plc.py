@@ -1,4 +1,4 @@
-"""An S7 controller in memory, for tests in virtual time. Subclasses add the habits of real controllers."""
+"""An in-memory S7 controller for tests in virtual time. Subclasses add the quirks of real controllers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ RUN, STOP = 8, 4
 
 
 class HangUp(Exception):
-    """Raised by a habit to close the connection."""
+    """Raised by a simulated quirk to close the connection."""
 
 
 class MemoryPlc:
@@ -45,7 +45,7 @@ class MemoryPlc:
         return struct.pack(">BB2xHHH", 0x32, 7, reference, len(parameters), len(data)) + parameters + data
 
     def respond(self, request):
-        """Return the response to an S7 PDU, or None for silence."""
+        """Return the response to an S7 PDU, or None to send no response."""
         assert len(request) <= 240
         kind, reference, size = struct.unpack_from(">xB2xHH", request)
         parameters, data = request[10 : 10 + size], request[10 + size :]

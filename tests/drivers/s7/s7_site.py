@@ -1,4 +1,4 @@
-"""The driver of one link, running, with what it has shown."""
+"""Runs the S7 driver of one link and records the values that it publishes."""
 
 from __future__ import annotations
 
@@ -37,13 +37,17 @@ class RunningDriver:
         self.driver = parts.make_driver(sink=self.shown, clock=self.clock)
 
     async def shows(self, **expected):
-        """A value stands for itself with good quality, a pair for value and quality."""
-        wanted = {
-            f"mixer/{tag}": one if isinstance(one, tuple) else (one, "good") for tag, one in expected.items()
+        """Wait until the tags have the expected values.
+
+        Each is a (value, quality) pair, or a bare value for good quality.
+        """
+        expected_points = {
+            f"mixer/{tag}": value if isinstance(value, tuple) else (value, "good")
+            for tag, value in expected.items()
         }
         give_up = time.monotonic() + patience(10)
-        while (found := {name: self.shown.points.get(name) for name in wanted}) != wanted:
-            assert time.monotonic() < give_up, found
+        while (actual := {name: self.shown.points.get(name) for name in expected_points}) != expected_points:
+            assert time.monotonic() < give_up, actual
             await asyncio.sleep(0.01)
 
     async def write(self, tag, value, within_s=60):

@@ -1,6 +1,7 @@
-"""Snap7's server in C++, on 127.0.0.1 and the port that is named. Runs with python-snap7 2, as a `LinePeer`.
+"""Snap7's C++ server on 127.0.0.1 and the given port. Runs with python-snap7 2, as a `LinePeer`.
 
-`set AREA OFFSET HEX`, `get AREA OFFSET SIZE`, `add AREA SIZE` and `mode NUMBER`; areas are I, Q, M, DB10 ….
+Commands: `set AREA OFFSET HEX`, `get AREA OFFSET SIZE`, `add AREA SIZE` and `mode NUMBER`. Areas are I, Q, M,
+DB10 and so on.
 """
 
 import ctypes

@@ -19,7 +19,9 @@ GOOD, FROZEN, LOST = (42, "good"), (42, "uncertain/stale"), (None, "bad/comm-los
     [
         pytest.param(lambda data: [(b"", False), (data, True)], id="empty packet first, as WinAC"),
         pytest.param(lambda data: [(b"", True), (data, False), (b"", True)], id="empty packets around"),
-        pytest.param(lambda data: [*((bytes([one]), False) for one in data), (b"", True)], id="byte by byte"),
+        pytest.param(
+            lambda data: [*((bytes([byte]), False) for byte in data), (b"", True)], id="byte by byte"
+        ),
     ],
 )
 def test_a_response_may_come_in_several_packets(tmp_path, packets):
@@ -124,7 +126,7 @@ def test_a_cpu_in_stop_does_not_become_good_by_refusing_its_mode(tmp_path):
     simulate(tmp_path, plc, SPEED, scenario)
 
 
-def test_a_controller_that_connects_but_answers_no_read_is_not_up(tmp_path):
+def test_controller_that_connects_but_ignores_reads_is_not_up(tmp_path):
     plc = MemoryPlc(BLOCKS)
 
     async def scenario(site):
@@ -134,11 +136,11 @@ def test_a_controller_that_connects_but_answers_no_read_is_not_up(tmp_path):
         for _ in range(100):
             assert not site.link.is_up
             await sleep(0.3)
-        plc.is_mute, shown = False, len(site.shown.of("speed"))
+        plc.is_mute, count_before = False, len(site.shown.of("speed"))
         await sleep(35)
         assert site.link.is_up
         assert site.tag("speed") == FROZEN
-        assert site.shown.of("speed")[shown:].count(GOOD) == 0
+        assert site.shown.of("speed")[count_before:].count(GOOD) == 0
 
     simulate(tmp_path, plc, SPEED, scenario)
 
@@ -157,7 +159,7 @@ def test_a_link_without_put_and_get_is_down_with_the_remedy(tmp_path):
 
 
 @pytest.mark.parametrize("error", [0x8304, 0x8302, 0x8402, 0xD241])
-def test_a_busy_controller_is_asked_again_in_the_next_scan(tmp_path, error):
+def test_busy_controller_is_retried_in_next_scan(tmp_path, error):
     plc = MemoryPlc(BLOCKS)
 
     async def scenario(site):
@@ -209,7 +211,7 @@ def test_a_data_block_that_returns_is_read_with_as_few_requests_as_before(tmp_pa
     simulate(tmp_path, plc, WORDS, scenario)
 
 
-def test_a_block_that_is_refused_once_does_not_stay_in_halves(tmp_path):
+def test_block_rejected_once_does_not_stay_split(tmp_path):
     plc = MemoryPlc({10: bytes(400)})
 
     def refuse_once(*request):

@@ -1,4 +1,4 @@
-"""The driver against Snap7's server in C++, and behind a proxy that spoils its answers."""
+"""The driver against Snap7's C++ server, directly and through a proxy that corrupts responses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.interop
 
 WRITE = {"write": {"verify": "readback", "within": "30s"}}
 LOST = (None, "bad/comm-lost")
-# Type, value, and its bytes as IEC 61131-3 types lie in an S7
+# The IEC 61131-3 type, a value, and its bytes in S7 memory
 VALUES = [
     ("SInt", -2, "fe"),
     ("Byte", 200, "c8"),
@@ -57,7 +57,10 @@ def plc():
 
 @contextlib.asynccontextmanager
 async def proxy(port, spoil):
-    """`spoil(request, answer)`: what the gateway gets instead; empty for nothing."""
+    """Run a proxy that forwards the result of `spoil(request, response)` instead of the response.
+
+    An empty result drops the response.
+    """
 
     async def frame(reader):
         head = await reader.readexactly(4)
@@ -101,7 +104,7 @@ async def test_each_type_is_read_and_written_with_the_right_bytes(plc, tmp_path)
 
 
 @in_a_loop
-async def test_inputs_outputs_and_flags_and_a_bit_is_written_alone(plc, tmp_path):
+async def test_inputs_outputs_flags_and_single_bit_write(plc, tmp_path):
     tags = {
         "lid": {"at": "%E 0.3"},
         "valve": {"at": "Q1.5", **WRITE},
@@ -122,7 +125,7 @@ async def test_inputs_outputs_and_flags_and_a_bit_is_written_alone(plc, tmp_path
 
 
 @in_a_loop
-async def test_a_missing_address_costs_only_its_tag_and_comes_when_it_is_loaded(plc, tmp_path, monkeypatch):
+async def test_missing_address_affects_only_its_tag_and_recovers(plc, tmp_path, monkeypatch):
     monkeypatch.setattr(driver, "REFUSED_NS", 10**8)
     tags = {
         "last": {"at": "DB10.DBW1998", "type": "int"},
@@ -135,7 +138,10 @@ async def test_a_missing_address_costs_only_its_tag_and_comes_when_it_is_loaded(
     missing, invalid = (None, "bad/no-such-address"), (None, "bad/invalid")
     async with running(parts_of(tmp_path, tags, plc.port)) as site:
         await site.shows(last=42, beyond=missing, later=missing, nan=invalid, text=invalid)
-        assert site.reason == "DB10.2000.0: invalid address; is its data block that long, and not optimized?"
+        assert (
+            site.reason
+            == "DB10.2000.0: invalid address; check that the data block is long enough and not optimized"
+        )
         assert await site.write("beyond", 1) == "rejected DB10.2000.0: invalid address"
         assert await site.write("text", "ABCD") == "rejected DB10.1980.0: found String[2], expected String[4]"
         assert await site.write("beyond", 40_000) == "rejected found 40000, which the type int cannot hold"
@@ -160,10 +166,10 @@ async def test_values_of_a_cpu_in_stop_are_not_good(plc, tmp_path, monkeypatch):
 
 
 @in_a_loop
-async def test_a_cpu_that_does_not_allow_put_and_get_says_what_to_set(plc, tmp_path):
-    def refuse(request, answer):
-        refusal = b"\x03\x00\x00\x13" + answer[4:13] + bytes.fromhex("000000008104")
-        return refusal if function_of(request) == 4 else answer
+async def test_cpu_without_put_get_reports_remedy(plc, tmp_path):
+    def refuse(request, response):
+        rejection = b"\x03\x00\x00\x13" + response[4:13] + bytes.fromhex("000000008104")
+        return rejection if function_of(request) == 4 else response
 
     async with (
         proxy(plc.port, refuse) as port,
@@ -183,12 +189,12 @@ async def test_a_cpu_that_does_not_allow_put_and_get_says_what_to_set(plc, tmp_p
     ],
 )
 @in_a_loop
-async def test_a_controller_that_answers_wrongly_is_lost_and_comes_back(plc, tmp_path, spoil):
+async def test_invalid_response_loses_connection_and_recovers(plc, tmp_path, spoil):
     plc.ask("set M 0 05")
     is_spoiled = False
 
-    def change(request, answer):
-        return spoil(answer) if is_spoiled and function_of(request) == 4 else answer
+    def change(request, response):
+        return spoil(response) if is_spoiled and function_of(request) == 4 else response
 
     tags, timeout = {"step": {"at": "MB0"}}, f"{min(patience(0.2), 10):.1f}s"
     async with proxy(plc.port, change) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
@@ -200,16 +206,16 @@ async def test_a_controller_that_answers_wrongly_is_lost_and_comes_back(plc, tmp
 
 
 @in_a_loop
-async def test_a_write_without_an_answer_is_unknown_and_is_not_repeated(plc, tmp_path):
+async def test_write_without_response_is_unknown_and_not_retried(plc, tmp_path):
     writes = []
 
-    def swallow(request, answer):
-        return writes.append(request) or b"" if function_of(request) == 5 else answer
+    def swallow(request, response):
+        return writes.append(request) or b"" if function_of(request) == 5 else response
 
     plc.ask("set M 1 00")
     tags, timeout = {"step": {"at": "MB1", **WRITE}}, f"{min(patience(0.5), 10):.1f}s"
     async with proxy(plc.port, swallow) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
         await site.shows(step=0)
-        assert (await site.write("step", 9)).startswith("unknown no answer within")
+        assert (await site.write("step", 9)).startswith("unknown no response within")
         await site.shows(step=9)
     assert len(writes) == 1

@@ -1,4 +1,4 @@
-"""Addresses as people write them, and blocks that decode as each variable would alone."""
+"""Parsing of S7 addresses, and blocks that decode to the same values as their individual variables."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def test_addresses(tmp_path, at, kind, place):
 @pytest.mark.parametrize(
     ("tag", "fault"),
     [
-        ({"at": "DB10.DBW4"}, "an address without type"),
-        ({"at": "DB10.4.0"}, "an address without type"),
+        ({"at": "DB10.DBW4"}, "an address without a type"),
+        ({"at": "DB10.4.0"}, "an address without a type"),
         ({"at": "DB10.DBW4", "type": "real"}, "real of 4 bytes, expected a type of 2 bytes"),
         ({"at": "DB10.DBW4", "type": "bool"}, "bool at an address without a bit"),
         ({"at": "M0.3", "type": "int"}, "int at bit 3"),
@@ -49,10 +49,10 @@ def test_addresses(tmp_path, at, kind, place):
         ({"at": "MD0", "type": "rael"}, "real"),
         ({"at": "DB1.0.0", "type": "String[255]"}, "with its declared length"),
         ({"at": "MB0", "encoding": "utf-8"}, "only for a string"),
-        ({"at": "I0.0", "write": {}}, "write: of an input"),
+        ({"at": "I0.0", "write": {}}, "write: for an input"),
     ],
 )
-def test_faults_have_their_line(tmp_path, tag, fault):
+def test_errors_include_line_number(tmp_path, tag, fault):
     with pytest.raises(ConfigError, match=rf"gateway\.yaml:\d+:\d+.*{fault}"):
         parts_of(tmp_path, {"t": tag})
 
@@ -87,20 +87,20 @@ VARIABLES = st.builds(
 
 @given(st.lists(VARIABLES, min_size=1, max_size=60), st.binary(min_size=608, max_size=608))
 def test_a_block_decodes_as_each_variable_would_alone(variables, memory):
-    found = {}
+    decoded = {}
     for block in plan_blocks(variables, 222):
         assert block.size <= 222
         assert len({variable.db for variable, _ in block.members}) == 1
         data = memory[block.first.byte : block.first.byte + block.size]
-        found.update(zip(block.columns, block.decode(data), strict=True))
+        decoded.update(zip(block.columns, block.decode(data), strict=True))
     for column, variable in enumerate(variables):
         [alone] = struct.unpack_from(f">{variable.code}", memory, variable.byte)
         if variable.type == "bool":
-            assert found[column] is bool(alone >> variable.bit & 1)
+            assert decoded[column] is bool(alone >> variable.bit & 1)
         elif not math.isfinite(alone):
-            assert found[column] is None
+            assert decoded[column] is None
         else:
-            assert variable.encode(found[column]) == memory[variable.byte : variable.byte + variable.size]
+            assert variable.encode(decoded[column]) == memory[variable.byte : variable.byte + variable.size]
 
 
 def test_a_thousand_reals_take_few_requests():

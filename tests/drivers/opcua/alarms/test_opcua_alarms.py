@@ -1,4 +1,4 @@
-"""Alarms as conditions: what clients are told, see and do."""
+"""Alarms as OPC UA conditions: events, nodes and methods."""
 
 import asyncio
 
@@ -72,36 +72,38 @@ class Plant:
         self.seen = 0
 
     def watch(self, node=SERVER, where=None, **parameters):
-        asked = structures.EventFilter(
+        event_filter = structures.EventFilter(
             select_clauses=[
                 *[
                     structures.SimpleAttributeOperand(
                         type_definition_id=BASE,
-                        browse_path=[QualifiedName(0, part) for part in one.split("/")],
+                        browse_path=[QualifiedName(0, part) for part in field_path.split("/")],
                         attribute_id=13,
                     )
-                    for one in FIELDS
+                    for field_path in FIELDS
                 ],
                 structures.SimpleAttributeOperand(type_definition_id=CONDITION, attribute_id=1),
             ],
             where_clause=where or structures.ContentFilter(),
         )
         (result,) = self.client.monitor(
-            self.subscription, node, attribute=AttributeId.EVENT_NOTIFIER, filter=asked, **parameters
+            self.subscription, node, attribute=AttributeId.EVENT_NOTIFIER, filter=event_filter, **parameters
         )
         assert result.status_code == 0
         return result.monitored_item_id
 
     def events(self):
-        """Those that came since, as a dict each."""
+        """Return the events received since the last call, each as a dict."""
         self.client.publish()
         pass_time(self.site, 1)
-        answers, self.seen = self.client.answers[self.seen :], len(self.client.answers)
+        responses, self.seen = self.client.answers[self.seen :], len(self.client.answers)
         return [
-            dict(zip((*FIELDS, "ConditionId"), [one.value for one in event.event_fields], strict=True))
-            for answer in answers
-            if isinstance(answer, structures.PublishResponse)
-            for part in answer.notification_message.notification_data
+            dict(
+                zip((*FIELDS, "ConditionId"), [variant.value for variant in event.event_fields], strict=True)
+            )
+            for response in responses
+            if isinstance(response, structures.PublishResponse)
+            for part in response.notification_message.notification_data
             for event in structures.decode_extension(part).events
         ]
 
@@ -120,7 +122,7 @@ class Plant:
         return result.status_code
 
     def act(self, method, event, comment="seen"):
-        """On the alarm of an event."""
+        """Call `method` on the alarm that `event` belongs to."""
         return self.call(
             event["ConditionId"],
             method,
@@ -129,29 +131,33 @@ class Plant:
         )
 
 
-def test_an_alarm_comes_is_acknowledged_and_confirmed_and_goes(tmp_path):
+def test_alarm_is_raised_acknowledged_confirmed_and_cleared(tmp_path):
     plant = Plant(tmp_path)
     plant.watch()
     plant.alarms.change(HIGH, is_active=True, value=95.0)
-    (came,) = plant.events()
-    assert (came["EventType"], came["ConditionId"], came["SourceName"]) == (
+    (raised,) = plant.events()
+    assert (raised["EventType"], raised["ConditionId"], raised["SourceName"]) == (
         LEVEL,
         point(HIGH),
         "press-1/temp",
     )
-    assert (came["Severity"], came["HighLimit"], came["LimitState/CurrentState"].text) == (700, 90.0, "High")
-    assert (came["Retain"], came["AckedState/Id"], came["ActiveState/Id"]) == (True, False, True)
-    assert came["BranchId"] == NULL_NODE_ID
-    assert plant.act(ACKNOWLEDGE, came) == 0
-    assert plant.act(ACKNOWLEDGE, came) == StatusCode.BadConditionBranchAlreadyAcked
+    assert (raised["Severity"], raised["HighLimit"], raised["LimitState/CurrentState"].text) == (
+        700,
+        90.0,
+        "High",
+    )
+    assert (raised["Retain"], raised["AckedState/Id"], raised["ActiveState/Id"]) == (True, False, True)
+    assert raised["BranchId"] == NULL_NODE_ID
+    assert plant.act(ACKNOWLEDGE, raised) == 0
+    assert plant.act(ACKNOWLEDGE, raised) == StatusCode.BadConditionBranchAlreadyAcked
     (acknowledged,) = plant.events()
     assert (acknowledged["AckedState/Id"], acknowledged["Comment"].text) == (True, "seen")
-    assert acknowledged["EventId"] != came["EventId"]
+    assert acknowledged["EventId"] != raised["EventId"]
     assert plant.act(CONFIRM, acknowledged, "mended") == 0
     assert plant.act(CONFIRM, acknowledged) == StatusCode.BadConditionBranchAlreadyConfirmed
     plant.alarms.change(HIGH, is_active=False)
-    *_, gone = plant.events()
-    assert (gone["Retain"], gone["ActiveState"].text, gone["LimitState/CurrentState"]) == (
+    *_, cleared = plant.events()
+    assert (cleared["Retain"], cleared["ActiveState"].text, cleared["LimitState/CurrentState"]) == (
         False,
         "Inactive",
         None,
@@ -162,7 +168,7 @@ def test_an_alarm_comes_is_acknowledged_and_confirmed_and_goes(tmp_path):
     ]
 
 
-def test_only_the_event_that_was_seen_is_acknowledged(tmp_path):
+def test_acknowledge_requires_current_event_id(tmp_path):
     plant = Plant(tmp_path)
     plant.watch()
     plant.alarms.change(HIGH, is_active=True)
@@ -170,16 +176,16 @@ def test_only_the_event_that_was_seen_is_acknowledged(tmp_path):
     plant.alarms.change(HIGH, is_active=False)
     plant.alarms.change(HIGH, is_active=True)
     plant.alarms.change(MODE, is_active=True)
-    *_, again, other = plant.events()
+    *_, raised_again, other = plant.events()
     assert plant.act(ACKNOWLEDGE, first) == StatusCode.BadEventIdUnknown
     for strange in (other["EventId"], b"", b"x" * 16, None):
-        assert plant.act(ACKNOWLEDGE, again | {"EventId": strange}) == StatusCode.BadEventIdUnknown
-    assert plant.act(CONFIRM, again) == StatusCode.BadInvalidState
-    assert plant.act(COMMENT, again, "on my way") == 0
-    assert plant.act(ACKNOWLEDGE, again) == 0
+        assert plant.act(ACKNOWLEDGE, raised_again | {"EventId": strange}) == StatusCode.BadEventIdUnknown
+    assert plant.act(CONFIRM, raised_again) == StatusCode.BadInvalidState
+    assert plant.act(COMMENT, raised_again, "on my way") == 0
+    assert plant.act(ACKNOWLEDGE, raised_again) == 0
 
 
-def test_a_refresh_tells_the_list_of_alarms_between_two_marks(tmp_path):
+def test_refresh_reports_alarms_between_start_and_end_events(tmp_path):
     plant = Plant(tmp_path)
     plant.alarms.change(HIGH, is_active=True)
     plant.alarms.change(HIDDEN, is_active=True)  # its tag is not exposed
@@ -189,27 +195,28 @@ def test_a_refresh_tells_the_list_of_alarms_between_two_marks(tmp_path):
     levels = plant.watch(where=ONLY_LEVELS, queue_size=2)
     assert plant.call(CONDITION, REFRESH, number) == 0
     assert plant.call(CONDITION, REFRESH, number) == StatusCode.BadRefreshInProgress
-    assert [one["EventType"] for one in plant.events()] == [REFRESH_START, LEVEL, REFRESH_END]
+    assert [event["EventType"] for event in plant.events()] == [REFRESH_START, LEVEL, REFRESH_END]
     everything = plant.watch()
     item = Variant(BuiltInType.UINT32, everything)
     assert plant.call(CONDITION, REFRESH_2, number, item) == 0
-    found = plant.events()
-    assert [one["ConditionId"] for one in found] == [None, point(HIGH), point(SILENT), None]
-    assert found[2]["EventType"] == SYSTEM_OFF_NORMAL
+    events = plant.events()
+    assert [event["ConditionId"] for event in events] == [None, point(HIGH), point(SILENT), None]
+    assert events[2]["EventType"] == SYSTEM_OFF_NORMAL
     unknown = Variant(BuiltInType.UINT32, levels + 99)
     assert plant.call(CONDITION, REFRESH_2, number, unknown) == StatusCode.BadMonitoredItemIdInvalid
     assert plant.call(CONDITION, REFRESH, unknown) == StatusCode.BadSubscriptionIdInvalid
 
 
-def test_a_long_refresh_gives_others_their_turn_and_tells_the_state_of_its_end(tmp_path):
+def test_long_refresh_yields_and_reports_final_state(tmp_path):
     plant = Plant(tmp_path)
     conditions = [f"fault {number}" for number in range(100)]
     alarms = AlarmList(
-        *[AlarmState(source="press-1", condition=one) for one in conditions], now_ns=plant.site.clock.wall_ns
+        *[AlarmState(source="press-1", condition=condition) for condition in conditions],
+        now_ns=plant.site.clock.wall_ns,
     )
     plant.site.server.serve_alarms(alarms)
-    for one in conditions:
-        alarms.change(f"press-1:{one}", is_active=True)
+    for condition in conditions:
+        alarms.change(f"press-1:{condition}", is_active=True)
     plant.watch()
     hub = plant.site.server._point_services.events
     items = plant.site.server._point_services.subscribing.event_items(plant.client, plant.subscription)
@@ -226,11 +233,11 @@ def test_a_long_refresh_gives_others_their_turn_and_tells_the_state_of_its_end(t
         await refreshing
 
     asyncio.run(scenario())
-    told = plant.events()
-    start = [one["EventType"] for one in told].index(REFRESH_START)
-    listed = told[start + 1 : -1]
-    assert (len(listed), told[-1]["EventType"]) == (99, REFRESH_END)
-    assert [one["AckedState/Id"] for one in listed].count(True) == 1
+    events = plant.events()
+    start = [event["EventType"] for event in events].index(REFRESH_START)
+    listed = events[start + 1 : -1]
+    assert (len(listed), events[-1]["EventType"]) == (99, REFRESH_END)
+    assert [event["AckedState/Id"] for event in listed].count(True) == 1
 
 
 def test_after_a_reload_clients_are_asked_to_refresh(tmp_path):
@@ -238,10 +245,10 @@ def test_after_a_reload_clients_are_asked_to_refresh(tmp_path):
     plant = Plant(tmp_path)
     plant.watch(where=ONLY_LEVELS)
     plant.site.reload('{"press-2/*": {}}')
-    assert [one["EventType"] for one in plant.events()] == [REFRESH_REQUIRED]
+    assert [event["EventType"] for event in plant.events()] == [REFRESH_REQUIRED]
 
 
-def test_shelving_has_its_time(tmp_path):
+def test_timed_shelving(tmp_path):
     plant = Plant(tmp_path)
     plant.watch()
     shelving = f"{HIGH}/ShelvingState"
@@ -251,15 +258,17 @@ def test_shelving_has_its_time(tmp_path):
     plant.site.clock.now_ns += 600 * S
     (left,) = plant.site.read(point(f"{shelving}/UnshelveTime"))
     assert left.value.value == 3_000_000.0
-    for refused in (0.0, -1.0, float("nan"), float("inf"), 9 * 3_600_000.0):
-        status = plant.call(HIGH, TIMED_SHELVE, Variant(BuiltInType.DOUBLE, refused))
+    for invalid_ms in (0.0, -1.0, float("nan"), float("inf"), 9 * 3_600_000.0):
+        status = plant.call(HIGH, TIMED_SHELVE, Variant(BuiltInType.DOUBLE, invalid_ms))
         assert status == StatusCode.BadShelvingTimeOutOfRange
     assert plant.call(HIGH, UNSHELVE) == 0
-    told = [(one["SuppressedOrShelved"], one["ShelvingState/CurrentState"].text) for one in plant.events()]
-    assert told == [(True, "TimedShelved"), (False, "Unshelved")]
+    states = [
+        (event["SuppressedOrShelved"], event["ShelvingState/CurrentState"].text) for event in plant.events()
+    ]
+    assert states == [(True, "TimedShelved"), (False, "Unshelved")]
 
 
-def test_shelving_once_is_told_as_such(tmp_path):
+def test_one_shot_shelving(tmp_path):
     plant = Plant(tmp_path)
     shelving = f"{HIGH}/ShelvingState"
     assert plant.call(shelving, ONE_SHOT_SHELVE) == 0
@@ -269,12 +278,12 @@ def test_shelving_once_is_told_as_such(tmp_path):
     assert plant.alarms.find(HIGH).is_shelved_once
 
 
-def test_who_may_do_what(tmp_path):
+def test_alarm_methods_require_roles(tmp_path):
     plant = Plant(tmp_path, Role.VIEWER)
     plant.watch()
     plant.alarms.change(HIGH, is_active=True)
-    (came,) = plant.events()
-    assert plant.act(ACKNOWLEDGE, came) == StatusCode.BadUserAccessDenied
+    (raised,) = plant.events()
+    assert plant.act(ACKNOWLEDGE, raised) == StatusCode.BadUserAccessDenied
     plant.client.role = Role.OPERATOR
     out_of_service, in_service = NodeId(0, 17869), NodeId(0, 17870)
     assert plant.call(HIGH, out_of_service) == StatusCode.BadUserAccessDenied
@@ -288,18 +297,18 @@ def test_alarms_are_nodes_of_their_devices_and_tags(tmp_path):
     site = Plant(tmp_path).site
     names = site.names(point("press-1"))
     assert {"temp:high", "mode:state", "spn 100 fmi 1"} <= set(names)
-    found = site.path(point("press-1"), QualifiedName(1, "temp:high"), QualifiedName(0, "AckedState"))
-    assert found.targets[0].target_id.node_id == point(f"{HIGH}/AckedState")
+    result = site.path(point("press-1"), QualifiedName(1, "temp:high"), QualifiedName(0, "AckedState"))
+    assert result.targets[0].target_id.node_id == point(f"{HIGH}/AckedState")
     conditions = site.browse(point("press-1/temp"), reference_type_id=NodeId(0, 9006)).references
-    assert [one.node_id.node_id for one in conditions] == [point(HIGH)]
-    kinds = [site.browse(point(one), reference_type_id=NodeId(0, 40)).references[0].node_id.node_id
-             for one in (HIGH, MODE, FAULT)]  # fmt: skip
+    assert [reference.node_id.node_id for reference in conditions] == [point(HIGH)]
+    kinds = [site.browse(point(alarm_name), reference_type_id=NodeId(0, 40)).references[0].node_id.node_id
+             for alarm_name in (HIGH, MODE, FAULT)]  # fmt: skip
     assert kinds == [LEVEL, OFF_NORMAL, INSTRUMENT_DIAGNOSTIC]
     assert site.read(point(HIDDEN), attribute=3)[0].status == StatusCode.BadNodeIdUnknown
 
 
-def test_an_alarm_has_all_that_its_type_demands(tmp_path):
-    """What is mandatory in its type and in those above, at every depth."""
+def test_alarm_has_all_mandatory_children(tmp_path):
+    """Check the mandatory children of the type and its supertypes, at every depth."""
     site = Plant(tmp_path).site
     for name in (HIGH, MODE, SILENT, FAULT):
         kind = site.browse(point(name), reference_type_id=NodeId(0, 40)).references[0].node_id.node_id
@@ -311,46 +320,49 @@ def test_an_alarm_has_all_that_its_type_demands(tmp_path):
 
 def check_children(site, declared, node):
     children = site.browse(declared, reference_type_id=NodeId(0, 44)).references  # Aggregates
-    there = {one.browse_name: one for one in site.browse(node, reference_type_id=NodeId(0, 44)).references}
-    for one in children:
-        rules = site.browse(one.node_id.node_id, reference_type_id=NodeId(0, 37)).references
+    actual = {
+        reference.browse_name: reference
+        for reference in site.browse(node, reference_type_id=NodeId(0, 44)).references
+    }
+    for reference in children:
+        rules = site.browse(reference.node_id.node_id, reference_type_id=NodeId(0, 37)).references
         if [rule.browse_name.name for rule in rules] != ["Mandatory"]:
             continue
-        assert one.browse_name in there, (node, one.browse_name)
-        found = there[one.browse_name]
-        assert (found.node_class, found.type_definition) == (one.node_class, one.type_definition)
-        if found.node_class == 2:
-            assert site.read(found.node_id.node_id)[0].status == 0
-        if found.node_class != 4:
-            check_children(site, one.node_id.node_id, found.node_id.node_id)
+        assert reference.browse_name in actual, (node, reference.browse_name)
+        child = actual[reference.browse_name]
+        assert (child.node_class, child.type_definition) == (reference.node_class, reference.type_definition)
+        if child.node_class == 2:
+            assert site.read(child.node_id.node_id)[0].status == 0
+        if child.node_class != 4:
+            check_children(site, reference.node_id.node_id, child.node_id.node_id)
 
 
-def test_a_flood_of_alarms_is_one_of_the_server(tmp_path):
+def test_flood_alarm_belongs_to_server_object(tmp_path):
     plant = Plant(tmp_path)
     plant.watch()
     plant.alarms.change(FLOOD, is_active=True)
-    (came,) = plant.events()
-    assert (came["EventType"], came["ConditionId"]) == (SYSTEM_OFF_NORMAL, point(FLOOD))
-    assert plant.act(ACKNOWLEDGE, came) == 0
-    found = plant.site.browse(SERVER, reference_type_id=NodeId(0, 9006)).references
-    assert [one.node_id.node_id for one in found] == [point(FLOOD)]
+    (raised,) = plant.events()
+    assert (raised["EventType"], raised["ConditionId"]) == (SYSTEM_OFF_NORMAL, point(FLOOD))
+    assert plant.act(ACKNOWLEDGE, raised) == 0
+    references = plant.site.browse(SERVER, reference_type_id=NodeId(0, 9006)).references
+    assert [reference.node_id.node_id for reference in references] == [point(FLOOD)]
     (source,) = plant.site.browse(
         point(FLOOD), reference_type_id=NodeId(0, 9006), browse_direction=1
     ).references
     assert source.node_id.node_id == SERVER
 
 
-def test_every_part_of_an_alarm_is_found_from_both_ends(tmp_path):
+def test_alarm_child_references_have_inverses(tmp_path):
     site = Plant(tmp_path).site
     seen, waiting = set(), [point(HIGH)]
     while waiting:
         node = waiting.pop()
         seen.add(node)
-        for one in site.browse(node, reference_type_id=NodeId(0, 44)).references:
-            if one.node_id.node_id.namespace:
-                back = site.browse(one.node_id.node_id, browse_direction=1).references
+        for reference in site.browse(node, reference_type_id=NodeId(0, 44)).references:
+            if reference.node_id.node_id.namespace:
+                back = site.browse(reference.node_id.node_id, browse_direction=1).references
                 assert node in [other.node_id.node_id for other in back]
-                waiting.append(one.node_id.node_id)
+                waiting.append(reference.node_id.node_id)
     assert point(f"{HIGH}/LimitState/CurrentState/Id") in seen
 
 
@@ -364,12 +376,12 @@ def test_a_panel_acknowledges_by_a_method_of_the_device(tmp_path):
         StatusCode.BadInvalidArgument
     )
     assert plant.call("press-1", method, Variant(text, "temp:high"), Variant(text, "seen")) == 0
-    assert [one.name for one in plant.alarms.current() if not one.is_acknowledged] == [MODE]
+    assert [alarm.name for alarm in plant.alarms.current() if not alarm.is_acknowledged] == [MODE]
     assert plant.call("press-1", method, Variant(text, ""), Variant(text, "")) == 0
-    assert all(one.is_acknowledged for one in plant.alarms.current())
+    assert all(alarm.is_acknowledged for alarm in plant.alarms.current())
 
 
-def test_nobody_listens_to_alarms_for_nobody(tmp_path):
+def test_server_subscribes_to_alarms_only_while_monitored(tmp_path):
     plant = Plant(tmp_path)
     assert plant.alarms._told == []
     item = plant.watch()
@@ -380,17 +392,17 @@ def test_nobody_listens_to_alarms_for_nobody(tmp_path):
     assert plant.alarms._told == []
 
 
-def test_alarms_that_come_with_a_reload_are_told(tmp_path):
+def test_alarms_added_by_reload_are_reported(tmp_path):
     plant = Plant(tmp_path)
     plant.watch()
     others = AlarmList(AlarmState(source="press-1/sp", condition="low"), now_ns=plant.site.clock.wall_ns)
     plant.site.server.serve_alarms(others)
     others.change("press-1/sp:low", is_active=True)
-    assert [one["ConditionId"] for one in plant.events()] == [point("press-1/sp:low")]
+    assert [event["ConditionId"] for event in plant.events()] == [point("press-1/sp:low")]
 
 
 @pytest.mark.parametrize("method", [9111, 9113, 9029, 2947, 2949, 17869, 3875, 1, 99999])
-def test_methods_are_only_where_they_belong(tmp_path, method):
+def test_alarm_methods_are_invalid_on_other_objects(tmp_path, method):
     plant = Plant(tmp_path)
     for owner in (point("press-1"), SERVER, point(f"{HIGH}/AckedState"), NodeId(0, 2881)):
         assert plant.call(owner, NodeId(0, method)) == StatusCode.BadMethodInvalid

@@ -1,4 +1,4 @@
-"""Alarm lists that nobody here wrote show the gateway's alarms and acknowledge them."""
+"""Third-party clients list and acknowledge the gateway's alarms."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_the_alarm_list_of_node_opcua(tmp_path):
             finally:
                 if node.returncode is None:
                     node.kill()
-            return json.loads(out.splitlines()[-1])  # it reports what it acknowledges, too
+            return json.loads(out.splitlines()[-1])  # the earlier lines log what it acknowledges
 
     assert asyncio.run(scenario()) == {
         "before": [
@@ -56,7 +56,7 @@ def test_the_alarm_list_of_node_opcua(tmp_path):
     }
 
 
-def test_asyncua_is_told_and_acknowledges(tmp_path):
+def test_asyncua_receives_and_acknowledges_alarms(tmp_path):
     require("asyncua")
     from asyncua import Client, ua
 
@@ -83,16 +83,16 @@ def test_asyncua_is_told_and_acknowledges(tmp_path):
                     ua.Variant(subscription.subscription_id, ua.VariantType.UInt32),
                 )
                 seen = [await within(10, events.queue.get()) for _ in range(4)]
-                high = next(one for one in seen if one.SourceName == "plant/Ramp")
+                high = next(event for event in seen if event.SourceName == "plant/Ramp")
                 await client.get_node(high.NodeId).call_method(
                     ua.NodeId(ua.ObjectIds.AcknowledgeableConditionType_Acknowledge),
                     high.EventId,
                     ua.LocalizedText("seen"),
                 )
                 seen.append(await within(10, events.queue.get()))
-        return [(one.EventType.Identifier, getattr(one, "AckedState/Id", None)) for one in seen]
+        return [(event.EventType.Identifier, getattr(event, "AckedState/Id", None)) for event in seen]
 
-    marks, told = [2787, 2788], asyncio.run(scenario())
-    assert [told[0][0], told[3][0]] == marks
-    assert told[1:3] == [(9482, False), (11753, False)]
-    assert told[4] == (9482, True)
+    marks, received = [2787, 2788], asyncio.run(scenario())
+    assert [received[0][0], received[3][0]] == marks
+    assert received[1:3] == [(9482, False), (11753, False)]
+    assert received[4] == (9482, True)

@@ -17,24 +17,28 @@ MS = 1_000_000
 
 
 class RecordingServer(Server):
-    """Reports and records each change: in its history after `lag_ms`, with times as coarse as `tick_ms`."""
+    """A server that reports and records each change.
+
+    A change reaches the history after `lag_ms`, and timestamps have a resolution of `tick_ms`.
+    """
 
     def __init__(self) -> None:
         super().__init__()
         self.lag_ms = 0
         self.tick_ms = 1
-        self.ahead_ms = 0  # of our clock
-        self.page_ms = 0  # which each page of the history takes
+        self.ahead_ms = 0  # offset from the gateway's clock
+        self.page_ms = 0  # response time for each page of the history
         self.points_max = 1000
-        self.has_points = True  # else a full page is all that says that there are more
-        self.status_of_nothing = StatusCode.Good  # some say BadNoData where nothing was recorded
-        self.signals: dict[str, list[tuple[int, DataValue]]] = {}  # since when each is in the history
+        self.has_points = True  # without continuation points, only a full page indicates more values
+        self.status_of_nothing = StatusCode.Good  # some servers return BadNoData for an empty range
+        # each value with the time it enters the history
+        self.signals: dict[str, list[tuple[int, DataValue]]] = {}
 
     def make_session(self) -> Session:
         return RecordingSession(self)
 
     def change(self, name: str) -> None:
-        """The next number."""
+        """Set the signal `name` to the next number."""
         signal = self.signals.setdefault(name, [])
         time_ms = now_ns() // MS + self.ahead_ms
         time_ns = WALL_NS + time_ms // self.tick_ms * self.tick_ms * MS
@@ -48,7 +52,10 @@ class RecordingServer(Server):
 
 
 class RecordingSession(Session):
-    """Queues as the client wants them; the oldest gives way, and the next one says so."""
+    """A session with queues of the requested size.
+
+    A full queue drops its oldest value and sets the overflow bit on the next.
+    """
 
     def __init__(self, server: Server) -> None:
         super().__init__(server)
@@ -62,12 +69,12 @@ class RecordingSession(Session):
             return DataValue(Variant(BuiltInType.DATE_TIME, now), 0, None, None)
         return super().read_one(node)
 
-    def CreateMonitoredItemsRequest(self, asked: Any) -> Any:
-        for one in asked.ItemsToCreate:
-            self.queues[one.RequestedParameters.ClientHandle] = deque(
-                maxlen=one.RequestedParameters.QueueSize
+    def CreateMonitoredItemsRequest(self, request: Any) -> Any:
+        for item in request.ItemsToCreate:
+            self.queues[item.RequestedParameters.ClientHandle] = deque(
+                maxlen=item.RequestedParameters.QueueSize
             )
-        return super().CreateMonitoredItemsRequest(asked)
+        return super().CreateMonitoredItemsRequest(request)
 
     def report(self, subscription: int, values: list[tuple[int, DataValue]]) -> None:
         for handle, value in values:
@@ -82,51 +89,57 @@ class RecordingSession(Session):
                 if is_full:
                     queue[0] = queue[0]._replace(status=0x480)
 
-    async def PublishRequest(self, asked: Any) -> Any:
+    async def PublishRequest(self, request: Any) -> Any:
         await asyncio.sleep(0.05)
-        found = [(handle, value) for handle, queue in self.queues.items() for value in queue]
+        pending = [(handle, value) for handle, queue in self.queues.items() for value in queue]
         for queue in self.queues.values():
             queue.clear()
-        items = [structures.MonitoredItemNotification(client_handle=one, value=value) for one, value in found]
+        items = [
+            structures.MonitoredItemNotification(client_handle=client_handle, value=value)
+            for client_handle, value in pending
+        ]
         data = [structures.DataChangeNotification(monitored_items=items)] if items else []
         message = structures.NotificationMessage(sequence_number=1, notification_data=data)
         return structures.PublishResponse(subscription_id=1, notification_message=message)
 
     async def ask(self, request: Any, *, timeout_s: float | None = None) -> Any:
         if type(request).__name__ == "PublishRequest":
-            async with self.turn:  # in the order in which they were asked
+            async with self.turn:  # respond in request order
                 return await super().ask(request, timeout_s=timeout_s)
-        answer = await super().ask(request, timeout_s=timeout_s)
+        response = await super().ask(request, timeout_s=timeout_s)
         if type(request).__name__ == "HistoryReadRequest":
             await asyncio.sleep(self.server.page_ms / 1000)  # type: ignore[attr-defined] # as above
-        return answer
+        return response
 
-    def HistoryReadRequest(self, asked: Any) -> Any:
+    def HistoryReadRequest(self, request: Any) -> Any:
         return structures.HistoryReadResponse(
-            results=[self.past(asked.HistoryReadDetails, one) for one in asked.NodesToRead]
+            results=[self.past(request.HistoryReadDetails, node) for node in request.NodesToRead]
         )
 
-    def past(self, details: Any, asked: Any) -> Any:
-        """Of [begin, end), as Part 11 has it."""
-        begin_ns, end_ns = (int(one.timestamp() * 1e6) * 1000 for one in (details.StartTime, details.EndTime))
-        signal = self.server.signals[asked.NodeId.Identifier]  # type: ignore[attr-defined] # as above
-        found = [
+    def past(self, details: Any, node: Any) -> Any:
+        """Return a node's history for [begin, end), as specified in Part 11."""
+        begin_ns, end_ns = (
+            int(moment.timestamp() * 1e6) * 1000 for moment in (details.StartTime, details.EndTime)
+        )
+        signal = self.server.signals[node.NodeId.Identifier]  # type: ignore[attr-defined] # as above
+        values = [
             value
             for since_ns, value in signal
             if since_ns <= now_ns() and begin_ns <= value.source_time_ns < end_ns
         ]
-        if not found:
-            return structures.HistoryReadResult(status_code=self.server.status_of_nothing)  # type: ignore[attr-defined] # as above
-        first = int(asked.ContinuationPoint or 0)
+        if not values:
+            # as above
+            return structures.HistoryReadResult(status_code=self.server.status_of_nothing)  # type: ignore[attr-defined]
+        first = int(node.ContinuationPoint or 0)
         end = first + details.NumValuesPerNode
-        self.points -= bool(asked.ContinuationPoint)
-        if end < len(found):
+        self.points -= bool(node.ContinuationPoint)
+        if end < len(values):
             if self.points >= self.server.points_max:  # type: ignore[attr-defined] # as above
                 return structures.HistoryReadResult(status_code=StatusCode.BadNoContinuationPoints)
             self.points += 1
-        is_whole = end >= len(found) or not self.server.has_points  # type: ignore[attr-defined] # as above
+        is_whole = end >= len(values) or not self.server.has_points  # type: ignore[attr-defined] # as above
         return structures.HistoryReadResult(
             status_code=StatusCode.Good,
             continuation_point=None if is_whole else b"%d" % end,
-            history_data=structures.HistoryData(data_values=found[first:end]),
+            history_data=structures.HistoryData(data_values=values[first:end]),
         )

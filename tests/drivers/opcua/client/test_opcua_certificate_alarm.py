@@ -1,4 +1,4 @@
-"""The own certificate of a server or a client ends: an alarm says so 90 days before."""
+"""An alarm is raised 90 days before the application certificate of a server or client expires."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.drivers.opcua.served import ServedSite
 
 
 @pytest.mark.parametrize(("days", "said"), [(91, ""), (89, " ends on "), (-1, " ended on ")])
-def test_a_server_has_an_alarm_until_it_has_another_certificate(tmp_path: Path, days: int, said: str) -> None:
+def test_server_alarm_stays_until_certificate_is_renewed(tmp_path: Path, days: int, said: str) -> None:
     site, alarms = ServedSite(tmp_path), Alarms()
     server: Any = site.server
     server.report_faults_to(alarms)
@@ -38,7 +38,7 @@ def test_the_alarm_needs_no_configuration(tmp_path: Path) -> None:
     assert "link mes" in alarms.fault_devices
 
 
-def test_a_client_has_one_too_also_while_its_server_is_away(
+def test_client_raises_alarm_even_while_server_is_unreachable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pytest.importorskip("asyncua", reason="the client runs on it")
@@ -49,12 +49,12 @@ def test_a_client_has_one_too_also_while_its_server_is_away(
     assert client.parts.fault_devices == ("link press",)
 
     @asynccontextmanager
-    async def refused(*_: object) -> AsyncIterator[None]:
+    async def refuse_connection(*_: object) -> AsyncIterator[None]:
         client.driver._trust.ends_ns = client.driver._clock.wall_ns() + 30 * DAY
         raise OSError("refused")
         yield
 
-    monkeypatch.setattr(driver, "open_session", refused)
+    monkeypatch.setattr(driver, "open_session", refuse_connection)
 
     async def connect() -> None:
         with pytest.raises(OSError, match="refused"):
@@ -62,4 +62,4 @@ def test_a_client_has_one_too_also_while_its_server_is_away(
 
     asyncio.run(connect())
     (text,) = alarms.sets["link press", "certificate"]
-    assert "trust the new one" in text
+    assert "trust the new certificate" in text

@@ -17,15 +17,15 @@ from tests.misbehaving_server import serving
 from tests.patience import patience
 
 
-def open_channel(pieces: Iterable[bytes], *, negotiated: int = 65_535) -> str:
-    """Return why the channel did not open when the server responded with `pieces`."""
+def open_channel(chunks: Iterable[bytes], *, negotiated: int = 65_535) -> str:
+    """Return why the channel did not open when the server responded with `chunks`."""
 
     def script(peer: socket.socket) -> None:
         peer.recv(4096)
         peer.sendall(b"ACKF" + struct.pack("<6I", 28, 0, negotiated, negotiated, 0, 0))
         peer.recv(65_536)
-        for piece in pieces:
-            peer.sendall(piece)
+        for chunk in chunks:
+            peer.sendall(chunk)
         peer.recv(1)
 
     async def connect(port: int) -> str:

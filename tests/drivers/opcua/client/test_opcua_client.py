@@ -51,16 +51,16 @@ def test_a_server_is_read_and_written_once_it_trusts_us(tmp_path):
             assert values == sorted(set(values))
 
             assert (await client.write("sp", 5.0)).outcome is Outcome.SENT
-            refused = await client.write("plain", 5.0)
-            assert (refused.outcome, refused.reason) == (
+            rejected_write = await client.write("plain", 5.0)
+            assert (rejected_write.outcome, rejected_write.reason) == (
                 Outcome.REJECTED,
-                "the server refused it: BadNotWritable",
+                "rejected by the server: BadNotWritable",
             )
 
     asyncio.run(scenario())
 
 
-def test_the_next_address_is_tried_where_the_first_one_does_not_answer(tmp_path):
+def test_standby_address_is_tried_if_first_is_unreachable(tmp_path):
     require("asyncua")
 
     async def scenario() -> None:
@@ -73,7 +73,7 @@ def test_the_next_address_is_tried_where_the_first_one_does_not_answer(tmp_path)
     asyncio.run(scenario())
 
 
-def test_frames_show_what_is_asked_and_answered(tmp_path):
+def test_frames_show_requests_and_responses(tmp_path):
     require("asyncua")
 
     async def scenario() -> None:
@@ -83,23 +83,23 @@ def test_frames_show_what_is_asked_and_answered(tmp_path):
         ):
             await client.until(lambda: client.value("name") == ("pump", "good"))
             frames = client.driver.frames
-            assert frames.read(0) == ([], 0)  # nobody looked
+            assert frames.read(0) == ([], 0)  # nothing is captured without a watcher
             frames.watch(time.monotonic_ns(), 10 * 10**9)
             assert (await client.write("sp", 7.5)).outcome is Outcome.SENT
-            found, _ = frames.read(0)
-            (asked,) = [one for one in found if " WriteRequest " in one.text]
-            (answered,) = [one for one in found if " WriteResponse" in one.text]
-            assert (asked.way, answered.way) == ("sent", "received")
-            assert asked.text.startswith(url_of(server).removeprefix("opc.tcp://").rstrip("/") + ": ")
-            assert "s=plant/Setpoint" in asked.text
-            assert "value=7.5" in asked.text
-            handles = [one.text.split()[1] for one in (asked, answered)]
+            captured, _ = frames.read(0)
+            (request,) = [frame for frame in captured if " WriteRequest " in frame.text]
+            (response,) = [frame for frame in captured if " WriteResponse" in frame.text]
+            assert (request.way, response.way) == ("sent", "received")
+            assert request.text.startswith(url_of(server).removeprefix("opc.tcp://").rstrip("/") + ": ")
+            assert "s=plant/Setpoint" in request.text
+            assert "value=7.5" in request.text
+            handles = [frame.text.split()[1] for frame in (request, response)]
             assert handles[0] == handles[1] != "0"
 
     asyncio.run(scenario())
 
 
-def test_an_answer_just_as_the_attempt_to_connect_is_given_up_does_not_end_the_link(tmp_path):
+def test_response_arriving_at_connect_timeout_does_not_stop_link(tmp_path):
     require("asyncua")
     acknowledge = b"ACKF" + struct.pack("<6I", 28, 0, 65536, 65536, 0, 0)  # Part 6, 7.1.2.4
 
@@ -111,7 +111,7 @@ def test_an_answer_just_as_the_attempt_to_connect_is_given_up_does_not_end_the_l
                 first.send(acknowledge)
                 time.sleep(2.1)  # noqa: ASYNC251 - a busy gateway: the answer and the limit come in one turn
                 (await within(5, loop.sock_accept(server)))[0].close()
-            assert "no answer within 0.5 s" in client.driver.report(0).reason
+            assert "no response within 0.5 s" in client.driver.report(0).reason
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)

@@ -1,4 +1,4 @@
-"""A received value costs the gateway half of what asyncua's own handler needs for it, at most."""
+"""A received value costs the gateway at most half of what it costs in asyncua's own handler."""
 
 import pytest
 

@@ -1,4 +1,6 @@
-"""What was recorded while nobody listened comes once, in whatever order history and reports say it."""
+"""Values recorded during an outage arrive exactly once, whatever the order of history and live
+notifications.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ from tests.drivers.opcua.scripted_server import play, tags
 
 @pytest.fixture
 def cut(tmp_path, monkeypatch):
-    """Cut the connection again and again while tags change."""
+    """Return a function that repeatedly drops the connection while tags change."""
 
     def run_cuts(dice: Random, names: tuple[str, ...], more: str, **changes: Any) -> None:
         async def change(server: RecordingServer) -> None:
@@ -51,8 +53,10 @@ def cut(tmp_path, monkeypatch):
                 assert live == sorted(live), "what is true now never goes back"
                 count = Counter(
                     past + [value for value, _ in groupby(live)]
-                )  # a short cut may change nothing
-                assert {one: count[one] for one in range(len(server.signals[name])) if count[one] != 1} == {}
+                )  # a value may stay the same during a short outage
+                assert {
+                    number: count[number] for number in range(len(server.signals[name])) if count[number] != 1
+                } == {}
 
         play(
             monkeypatch,
@@ -67,13 +71,13 @@ def cut(tmp_path, monkeypatch):
 
 
 def told(client: ReadingClient, tag: str) -> tuple[list[float], list[float]]:
-    """Good values from the history, and live ones."""
-    found: tuple[list[float], list[float]] = [], []
+    """Return the good values from the history and the good live values."""
+    values: tuple[list[float], list[float]] = [], []
     for batch in client.shown.batches:
         for point, value, quality, _ in batch.rows():
             if point.tag == tag and not quality:
-                found[batch.cause is not Cause.HISTORY].append(value)
-    return found
+                values[batch.cause is not Cause.HISTORY].append(value)
+    return values
 
 
 ORDERS = pytest.mark.parametrize(
@@ -90,33 +94,33 @@ ORDERS = pytest.mark.parametrize(
 
 
 @ORDERS
-def test_nothing_is_lost_or_doubled(cut, lag_ms, tick_ms, ahead_ms):
-    """However late the history is, however coarse its times are, and whatever the server's clock says."""
+def test_no_value_is_lost_or_duplicated(cut, lag_ms, tick_ms, ahead_ms):
+    """This holds for any history lag, timestamp resolution and server clock offset."""
     cut(Random(lag_ms + tick_ms), ("a",), ", sampling: 0s", lag_ms=lag_ms, tick_ms=tick_ms, ahead_ms=ahead_ms)
 
 
 @pytest.mark.long
 @ORDERS
 @pytest.mark.parametrize("seed", range(20))
-def test_nothing_is_lost_or_doubled_in_any_order(cut, lag_ms, tick_ms, ahead_ms, seed):
+def test_no_value_is_lost_or_duplicated_in_any_order(cut, lag_ms, tick_ms, ahead_ms, seed):
     cut(Random(seed), ("a",), ", sampling: 0s", lag_ms=lag_ms, tick_ms=tick_ms, ahead_ms=ahead_ms)
 
 
-def test_what_the_server_had_no_room_for_is_read_from_its_history(cut):
-    """While a long past is read, live values wait at the server, which keeps few of each."""
+def test_values_lost_to_queue_overflow_are_read_from_history(cut):
+    """While a long history is read, live values wait in the server's short queues."""
     cut(Random(1), ("a", "b"), ", sampling: 1s", page_ms=1500)
 
 
-def test_a_server_with_few_continuation_points_is_asked_again(cut, monkeypatch):
+def test_history_read_is_retried_if_continuation_points_run_out(cut, monkeypatch):
     monkeypatch.setattr(gap, "PAGE", 20)
     cut(Random(2), ("a", "b", "c", "d", "e"), ", sampling: 0s", points_max=2)
 
 
-def test_a_history_that_is_empty_for_now_is_asked_again(cut):
+def test_temporarily_empty_history_is_read_again(cut):
     cut(Random(3), ("a",), ", sampling: 0s", lag_ms=4000, status_of_nothing=StatusCode.BadNoData)
 
 
-def test_the_past_of_a_node_that_the_server_knows_late_is_read_too(tmp_path, monkeypatch):
+def test_history_is_read_for_node_that_appears_late(tmp_path, monkeypatch):
     async def script(client: ReadingClient, server: RecordingServer) -> None:
         server.change("a")
         await until(lambda: client.value("a") == (0.0, "good"))
@@ -132,8 +136,11 @@ def test_the_past_of_a_node_that_the_server_knows_late_is_read_too(tmp_path, mon
     play(monkeypatch, tmp_path, tags("a", a=", sampling: 0s"), script, RecordingServer())
 
 
-def test_a_clock_that_was_set_costs_no_history_later(tmp_path, monkeypatch):
-    """One value from the year 30,000, as where a clock has lost its battery, then the right time again."""
+def test_server_clock_step_does_not_break_later_backfill(tmp_path, monkeypatch):
+    """One value has a timestamp in the year 30,000, as after a clock battery failure.
+
+    Then the time is correct again.
+    """
 
     async def script(client: ReadingClient, server: RecordingServer) -> None:
         server.change("a")
@@ -159,8 +166,10 @@ def test_a_clock_that_was_set_costs_no_history_later(tmp_path, monkeypatch):
     play(monkeypatch, tmp_path, tags("a", a=", sampling: 0s"), script, RecordingServer())
 
 
-def test_reading_a_device_now_does_not_overtake_its_past(tmp_path, monkeypatch):
-    """Somebody asks for all values while the history is read and the newest wait at the server."""
+def test_read_now_does_not_overtake_backfill(tmp_path, monkeypatch):
+    """An immediate read is requested while the history is being read and the newest values are queued on the
+    server.
+    """
 
     async def script(client: ReadingClient, server: RecordingServer) -> None:
         server.change("a")
@@ -171,7 +180,9 @@ def test_reading_a_device_now_does_not_overtake_its_past(tmp_path, monkeypatch):
         server.change("a")
         server.page_ms = 1000
         server.is_there = True
-        await until(lambda: any(type(one).__name__ == "HistoryReadRequest" for one in server.requests))
+        await until(
+            lambda: any(type(request).__name__ == "HistoryReadRequest" for request in server.requests)
+        )
         for _ in range(3):
             server.change("a")
             client.driver.read_now("d")
@@ -187,10 +198,10 @@ def test_reading_a_device_now_does_not_overtake_its_past(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("has_points", [True, False])
-def test_a_tag_that_seldom_changes_does_not_hide_the_past_of_others(
-    tmp_path, monkeypatch, has_points: bool
-) -> None:
-    """One request has one time for all nodes: the first pages have only what is known of the others."""
+def test_rarely_changing_tag_does_not_hide_history_of_others(tmp_path, monkeypatch, has_points: bool) -> None:
+    """A request has one start time for all nodes, so the first pages of the other tags contain only known
+    values.
+    """
     monkeypatch.setattr(gap, "PAGE", 20)
 
     async def script(client: ReadingClient, server: RecordingServer) -> None:
@@ -207,9 +218,9 @@ def test_a_tag_that_seldom_changes_does_not_hide_the_past_of_others(
             server.change("a")
             await asyncio.sleep(0.001)
         server.change("quiet")
-        await asyncio.sleep(40)  # both pasts begin at about the same time, seen from now
+        await asyncio.sleep(40)  # by then, both gaps start at about the same time
         server.is_there = True
         await until(lambda: client.value("a") == (199.0, "good"))
-        assert told(client, "a")[0] == [float(one) for one in range(100, 199)]
+        assert told(client, "a")[0] == [float(number) for number in range(100, 199)]
 
     play(monkeypatch, tmp_path, tags("a", "quiet", a=", sampling: 0s"), script, RecordingServer())

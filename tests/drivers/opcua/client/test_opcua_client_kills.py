@@ -1,4 +1,6 @@
-"""However often the gateway is killed, and whenever: each value that the server recorded comes once."""
+"""Each value that the server recorded arrives exactly once, whenever and however often the
+gateway is killed.
+"""
 
 from __future__ import annotations
 
@@ -62,25 +64,27 @@ def kill_again_and_again(folder, monkeypatch, dice, *, names=("a", "b"), kills=5
 
     run(main())
     for name in names:
-        kept = gateway.kept(name)
-        past = [value for value, cause in kept if cause is Cause.HISTORY]
-        live = [value for value, cause in kept if cause is not Cause.HISTORY]
+        stored = gateway.kept(name)
+        past = [value for value, cause in stored if cause is Cause.HISTORY]
+        live = [value for value, cause in stored if cause is not Cause.HISTORY]
         assert live == sorted(live), "what is true now never goes back"
         count = Counter(past + [value for value, _ in groupby(live)])
         first = int(min(count))
-        wrong = {one: count[one] for one in range(first, len(server.signals[name])) if count[one] != 1}
-        assert wrong == {}
+        miscounted = {
+            number: count[number] for number in range(first, len(server.signals[name])) if count[number] != 1
+        }
+        assert miscounted == {}
 
 
 @seeds(1, of=4)
-def test_each_value_comes_once_however_often_the_gateway_is_killed(tmp_path, monkeypatch, seed):
+def test_each_value_arrives_once_despite_repeated_kills(tmp_path, monkeypatch, seed):
     kill_again_and_again(tmp_path, monkeypatch, Random(seed), page_ms=400)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(60))
-def test_each_value_comes_once_whatever_the_server_does(tmp_path, monkeypatch, seed):
-    """Its history is slow and late, its times are coarse, its clock is wrong."""
+def test_each_value_arrives_once_with_imperfect_server(tmp_path, monkeypatch, seed):
+    """The server's history is slow and lags, its timestamps are coarse, and its clock is wrong."""
     dice = Random(seed)
     changes = {
         "page_ms": dice.choice([10, 400, 1500]),
@@ -93,7 +97,10 @@ def test_each_value_comes_once_whatever_the_server_does(tmp_path, monkeypatch, s
 
 @pytest.fixture
 def play(tmp_path, monkeypatch):
-    """`script(gateway, server)` of a tag `a`, whose history is slow: values of an outage of 1000 s."""
+    """Return a function that runs `script(gateway, server)` after an interrupted backfill.
+
+    The tag `a` has a slow history with the values of a 1000 s outage.
+    """
     monkeypatch.setattr(gap, "PAGE", 20)
     server = RecordingServer()
     server.page_ms = 1000
@@ -123,13 +130,13 @@ async def read_all(gateway, server):
         await until(lambda: not gateway.unread_history.exists())
 
 
-def test_what_live_values_went_past_is_read_after_the_next_start(play):
-    kept = play(read_all)
-    assert sorted(value for value, _ in kept if value < 1000) == [float(one) for one in range(1000)]
+def test_interrupted_backfill_resumes_after_restart(play):
+    stored = play(read_all)
+    assert sorted(value for value, _ in stored if value < 1000) == [float(number) for number in range(1000)]
 
 
 @pytest.mark.long
-def test_a_start_without_the_server_forgets_nothing(play):
+def test_start_without_server_keeps_unread_spans(play):
     async def script(gateway, server):
         server.is_there = False
         for _ in range(3):
@@ -138,11 +145,11 @@ def test_a_start_without_the_server_forgets_nothing(play):
         server.is_there = True
         await read_all(gateway, server)
 
-    kept = play(script)
-    assert sorted(value for value, _ in kept if value < 1000) == [float(one) for one in range(1000)]
+    stored = play(script)
+    assert sorted(value for value, _ in stored if value < 1000) == [float(number) for number in range(1000)]
 
 
-def test_the_past_of_another_node_is_not_read_for_a_tag_with_a_new_address(play):
+def test_history_is_not_backfilled_after_tag_address_changes(play):
     async def script(gateway, server):
         read = len(gateway.kept("a"))
         server.change("b")
@@ -153,7 +160,7 @@ def test_the_past_of_another_node_is_not_read_for_a_tag_with_a_new_address(play)
     play(script)
 
 
-def test_a_damaged_file_is_said_and_costs_no_live_value(play, caplog):
+def test_corrupt_unread_history_file_is_logged_and_live_values_continue(play, caplog):
     async def script(gateway, server):
         gateway.unread_history.write_bytes(b"\0" * 100)
         server.change("a")
@@ -161,17 +168,17 @@ def test_a_damaged_file_is_said_and_costs_no_live_value(play, caplog):
         assert gateway.kept("a")[-1][0] == 1001.0
 
     play(script)
-    (said,) = [one for one in caplog.records if "history is lost" in one.message]
-    assert "unread-history.json: is damaged" in said.reason
+    (logged,) = [record for record in caplog.records if "they will not be backfilled" in record.message]
+    assert "unread-history.json: file is corrupt" in logged.reason
 
 
-def test_a_history_that_begins_later_is_said_once(play, caplog):
+def test_history_that_does_not_cover_outage_is_logged_once(play, caplog):
     async def script(gateway, server):
         del server.signals["a"][:-1]
         server.change("a")
         await read_all(gateway, server)
 
     play(script)
-    (said,) = [one for one in caplog.records if "history has nothing" in one.message]
-    assert said.tags == "d/a"
-    assert said.levelname == "WARNING"
+    (logged,) = [record for record in caplog.records if "history does not cover an outage" in record.message]
+    assert logged.tags == "d/a"
+    assert logged.levelname == "WARNING"

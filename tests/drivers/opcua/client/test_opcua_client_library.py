@@ -1,4 +1,4 @@
-"""A gateway that is only a server, or speaks other protocols, does not pay for the client's library."""
+"""A gateway without an OPC UA client link does not import the client library."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ links: {mes: {driver: opcua, role: server, listen: 127.0.0.1}%s}
 """
 
 
-def test_asyncua_is_loaded_only_where_a_server_is_read(tmp_path: Path) -> None:
+def test_asyncua_is_imported_only_for_client_links(tmp_path: Path) -> None:
     pytest.importorskip("asyncua", reason="the client runs on it")
     client = ', press: {driver: opcua, url: "opc.tcp://127.0.0.1"}'
     folders = [tmp_path / "server", tmp_path / "client"]

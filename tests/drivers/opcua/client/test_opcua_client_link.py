@@ -1,4 +1,4 @@
-"""What users write to read a server, and what they are told where it cannot be."""
+"""Client link configuration and its validation errors."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_addresses(text, address):
 @pytest.mark.parametrize(
     "text", ["", "/", "/a//b", "Temp", "ns=2", "ns=99999;i=1", "i=x", "i=4294967296", "g=1"]
 )
-def test_what_is_no_address_is_refused(text):
+def test_invalid_address_is_rejected(text):
     with pytest.raises(ValueError):
         parse_address(text)
 
@@ -63,7 +63,7 @@ def test_what_is_no_address_is_refused(text):
         ("opc.tcp://[fe80::1]", "opc.tcp://[fe80::1]:4840"),
     ],
 )
-def test_the_usual_port_need_not_be_written(tmp_path, url, meant):
+def test_default_port_is_optional(tmp_path, url, meant):
     assert compiled(tmp_path, url).site.links["press"].model.peer() == meant
 
 
@@ -75,7 +75,7 @@ def test_a_wrong_url_is_named_without_its_password(tmp_path, url):
     assert "secret" not in str(caught.value)
 
 
-def test_without_the_library_only_such_links_are_left_out(tmp_path, monkeypatch):
+def test_missing_library_disables_only_client_links(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "asyncua", None)
     text = SITE.format(url="opc.tcp://10.0.0.30:4840", at="i=2258")
     (tmp_path / "gateway.yaml").write_text(
@@ -90,7 +90,7 @@ def test_without_the_library_only_such_links_are_left_out(tmp_path, monkeypatch)
     assert "install 'edge-gateway[opcua]'" in line
 
 
-def test_a_library_that_does_not_load_costs_its_link_alone(tmp_path, monkeypatch):
+def test_broken_library_affects_only_its_link(tmp_path, monkeypatch):
     (tmp_path / "asyncua").mkdir()
     (tmp_path / "asyncua/__init__.py").write_text("raise ImportError('libssl is missing')")
     for name in [name for name in sys.modules if name.partition(".")[0] == "asyncua"]:
@@ -101,7 +101,7 @@ def test_a_library_that_does_not_load_costs_its_link_alone(tmp_path, monkeypatch
     assert list(compiled(tmp_path).links) == ["press"]
 
 
-def test_explain_shows_the_node_and_what_the_server_said(tmp_path):
+def test_explain_shows_node_and_server_value(tmp_path):
     parts = compiled(tmp_path).links["press"]
     octets: list[bytes] = []
     write_data_value(DataValue(Variant(BuiltInType.FLOAT, 21.5), 0, 1_800_000_000 * 10**9), octets.append)
@@ -111,54 +111,54 @@ def test_explain_shows_the_node_and_what_the_server_said(tmp_path):
         ("float", "Good, 2027-01-15T08:00:00Z", 21.5),
     ]
     assert (value, quality) == (21.5, 0)
-    with pytest.raises(ValueError, match="expected a DataValue"):
+    with pytest.raises(ValueError, match="expected a single DataValue"):
         read_steps(parts, "press-1", "temp", b"\xff")
     (step,) = write_steps(parts, "press-1", "temp", 5.0, b"".join(octets))
     assert (step.how, step.value) == ("nsu=urn:acme:press;s=Temp, as float", 5.0)
 
 
-def test_attempts_that_overlap_make_one_certificate(tmp_path):
-    """A small computer may need longer for a key than a connection may take."""
+def test_concurrent_attempts_create_one_certificate(tmp_path):
+    """On a small computer, generating a key can take longer than the connection timeout."""
     trust = ServerTrust(tmp_path / "press", SystemClock())
     with ThreadPoolExecutor(3) as threads:
-        found = [*threads.map(lambda _: trust.open_identity()[0].certificate, range(3))]
-    assert len(set(found)) == 1
+        certificates = [*threads.map(lambda _: trust.open_identity()[0].certificate, range(3))]
+    assert len(set(certificates)) == 1
 
 
 @pytest.mark.parametrize(
     ("keys", "expected"),
     [
-        ('at: "/Press/*/Temp"', "`match: /Press/*/Temp` at the device"),
+        ('at: "/Press/*/Temp"', "`match: /Press/*/Temp` on the device"),
         ("at: /P/Start, call: [value]", "write: {} beside it"),
         ("at: /P/Start, call: [1], write: {}", "type: bool"),
         ("at: /P/Start, call: values, write: {}", "type: structure"),
         ("at: /P/Start, call: 5, write: {}", "such as [value, 5]"),
         ("at: /P/Start, call: [value], write: {verify: readback}", "no verify"),
-        ("at: /P, events: [Severity], write: {}", "they cannot be written"),
-        ("at: /P, events: [Severity], sampling: 1s", "all of them are told"),
+        ("at: /P, events: [Severity], write: {}", "events cannot be written"),
+        ("at: /P, events: [Severity], sampling: 1s", "every event is reported"),
         ("at: /P, events: []", "at least 1"),
         ("at: /P, events: [a//b]", "a field such as Severity"),
     ],
 )
-def test_what_does_not_go_together_is_said(tmp_path, keys, expected):
+def test_incompatible_tag_keys_are_rejected(tmp_path, keys, expected):
     site = SITE.format(url="10.0.0.30", at="X").replace('at: "X"', keys)
     (tmp_path / "gateway.yaml").write_text(site)
-    (fault,) = check(tmp_path, kinds()).errors
-    assert expected in str(fault)
+    (error,) = check(tmp_path, kinds()).errors
+    assert expected in str(error)
 
 
 @pytest.mark.parametrize(
     ("keys", "expected"),
     [
-        ("cert: a.pem", "both or none of them"),
-        ("cert: a.pem, key_file: a.pem, username: anna", "the certificate says who it is"),
+        ("cert: a.pem", "both or neither"),
+        ("cert: a.pem, key_file: a.pem, username: anna", "the certificate identifies the user"),
         ("cert: a.pem, key_file: a.pem, security: none", "sign or sign_encrypt"),
     ],
 )
-def test_who_logs_in_is_one_user(tmp_path, keys, expected):
+def test_inconsistent_login_keys_are_rejected(tmp_path, keys, expected):
     (tmp_path / "a.pem").write_text("x")
     (tmp_path / "a.pem").chmod(0o600)
     site = SITE.format(url="10.0.0.30", at="i=1").replace("driver: opcua,", f"driver: opcua, {keys},")
     (tmp_path / "gateway.yaml").write_text(site)
-    (fault,) = check(tmp_path, kinds()).errors
-    assert expected in str(fault)
+    (error,) = check(tmp_path, kinds()).errors
+    assert expected in str(error)

@@ -1,4 +1,4 @@
-"""Tags that stand for methods, and for the events of an object: asyncua's server has both."""
+"""Tags that represent methods or the events of an object, tested against asyncua's server."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ short: {at: /Press/Start, call: [value], write: {}},
 
 
 @pytest.mark.long
-def test_a_command_calls_a_method_and_has_what_it_returns(tmp_path):
+def test_command_calls_method_and_returns_outputs(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, METHODS) as client:
             await client.until(lambda: client.value("short") == (None, "bad/config-fault"))
@@ -48,7 +48,7 @@ def test_a_command_calls_a_method_and_has_what_it_returns(tmp_path):
             assert server.called == [(40.0, 2), (1.0, 3), (2.0, 4), ()]
 
             for tag, value, cause, reason in (
-                ("start", 101.0, RefusalCause.DEVICE, "the server refused it: BadOutOfRange"),
+                ("start", 101.0, RefusalCause.DEVICE, "rejected by the server: BadOutOfRange"),
                 ("reset", False, RefusalCause.VALUE, "found false, expected true, which calls the method"),
                 (
                     "by_id",
@@ -60,12 +60,12 @@ def test_a_command_calls_a_method_and_has_what_it_returns(tmp_path):
                     "by_id",
                     [1, "x"],
                     RefusalCause.VALUE,
-                    "stage: the server has a INT16 there, which cannot be",
+                    "stage: cannot convert 'x' to the server's type INT16",
                 ),
             ):
-                refused = await client.write(tag, value)
-                assert (refused.outcome, refused.cause) == (Outcome.REJECTED, cause)
-                assert refused.reason.startswith(reason)
+                rejected = await client.write(tag, value)
+                assert (rejected.outcome, rejected.cause) == (Outcome.REJECTED, cause)
+                assert rejected.reason.startswith(reason)
 
     asyncio.run(scenario())
 
@@ -118,8 +118,8 @@ def test_events_of_an_outage_come_from_the_history_once(tmp_path):
     asyncio.run(scenario())
 
 
-def test_alarms_that_are_active_already_are_told_once(tmp_path):
-    """Our own server has two."""
+def test_already_active_alarms_are_reported_once(tmp_path):
+    """The gateway's own server has two active alarms."""
     require("asyncua")
     tags = "alarms: {at: /Server, events: [SourceName, ActiveState/Id]}"
 
@@ -134,9 +134,9 @@ def test_alarms_that_are_active_already_are_told_once(tmp_path):
                     await client.until(lambda: not client.driver._monitoring)
                 await client.until(lambda: client.driver._monitoring)
                 await asyncio.sleep(0.5)
-                told = [
+                received = [
                     (value["SourceName"], value["ActiveState/Id"]) for value, _ in client.shown.of("alarms")
                 ]
-                assert sorted(told) == [("plant", True), ("plant/Ramp", True)]
+                assert sorted(received) == [("plant", True), ("plant/Ramp", True)]
 
     asyncio.run(scenario())

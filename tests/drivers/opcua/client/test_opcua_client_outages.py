@@ -1,4 +1,4 @@
-"""node-opcua's server behind a network that is cut, silent and slow."""
+"""The client against node-opcua's server, over a network that disconnects, drops packets and is slow."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ status: {at: "i=2256", type: structure},
 
 
 def good_values(client, tag):
-    """In order."""
+    """Return the good values of `tag` in order."""
     return [value for value, quality in client.shown.of(tag) if quality == "good"]
 
 
 async def check_types_and_writes(client: ReadingClient) -> None:
-    """Quality, types and writes are those of the node."""
+    """Check that qualities, types and writes match the server's nodes."""
     await client.until(lambda: len(client.shown.points) == 10 and client.value("status")[0])
     status, _ = client.shown.points.pop("d/status")
     assert status["build_info"]["product_uri"] == "NodeOPCUA-Server"
@@ -57,15 +57,15 @@ async def check_types_and_writes(client: ReadingClient) -> None:
     (device,) = client.driver.report(0).devices
     assert device.reason == "wrong: it is a BOOLEAN: type: bool"
     assert (await client.write("count", 12)).outcome is Outcome.VERIFIED
-    refused = await client.write("count", 40_000)
-    assert refused.reason == "the server has a INT16 there, from -32768 to 32767"
+    rejected = await client.write("count", 40_000)
+    assert rejected.reason == "the value is out of range for the server's type INT16: -32768 to 32767"
 
 
 @pytest.mark.long
-def test_a_server_is_read_as_it_is_and_no_value_is_lost_or_doubled(tmp_path):
-    """The cable is cut, then silent, as where packets vanish without a reset; then the server restarts.
+def test_no_value_is_lost_or_duplicated_across_outages(tmp_path):
+    """The connection is cut, then packets are dropped without a reset, then the server restarts.
 
-    It has room for one session: the one before has to be closed. It takes three nodes in a request.
+    The server allows one session, so the previous one must be closed. It accepts three nodes per request.
     """
     require("asyncua")
 
@@ -102,8 +102,8 @@ def test_a_server_is_read_as_it_is_and_no_value_is_lost_or_doubled(tmp_path):
 
 
 @pytest.mark.long
-def test_the_configured_address_is_used_whatever_the_endpoints_say(tmp_path):
-    """They have the server's own name, which may mean nothing here."""
+def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
+    """The endpoints contain the server's own host name, which the client may be unable to resolve."""
     require("asyncua")
 
     async def scenario() -> None:
@@ -121,11 +121,11 @@ def test_the_configured_address_is_used_whatever_the_endpoints_say(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.timeout(180)
-def test_values_flow_within_ten_seconds_after_any_silence(tmp_path):
-    """With the waits that users get. The network is back at any moment of an attempt to connect."""
+def test_values_resume_within_ten_seconds_after_any_outage(tmp_path):
+    """Use the default timeouts. The network returns at different stages of a connection attempt."""
     require("asyncua")
 
-    async def silence(port: int, folder: Path, lasts_s: float) -> float:
+    async def recovery_time(port: int, folder: Path, lasts_s: float) -> float:
         async with cable_to(port) as cable, reading(folder, cable.url, TAGS, waits="") as client:
             await client.until(lambda: client.value("name") == ("pump", "good"))
             cable.swallows = True
@@ -141,7 +141,7 @@ def test_values_flow_within_ten_seconds_after_any_silence(tmp_path):
             for lasts_s in range(5, 35, 3):
                 folder = tmp_path / str(lasts_s)
                 folder.mkdir()
-                outages.append(tasks.create_task(silence(port, folder, lasts_s)))
-        return [one.result() for one in outages]
+                outages.append(tasks.create_task(recovery_time(port, folder, lasts_s)))
+        return [task.result() for task in outages]
 
     assert max(asyncio.run(scenario())) < 10 * slowness()

@@ -100,20 +100,20 @@ def test_a_node_that_returns_is_monitored_again(play, status, quality):
         requests = server.count("CreateMonitoredItems")
         await asyncio.sleep(40)
         assert server.count("CreateMonitoredItems") == requests
-        assert [len(each.items) for each in server.subscriptions.values()] == [2]
+        assert [len(subscription.items) for subscription in server.subscriptions.values()] == [2]
         assert client.shown.of("b") == [(1.0, "good")]
 
     play(tags("a", "b"), script)
 
 
-def test_a_node_that_the_user_may_not_read_is_a_configuration_fault(play):
+def test_unreadable_node_has_config_fault_quality(play):
     async def script(client, _server):
         await shows(client, "a", (None, "bad/config-fault"))
         await shows(client, "b", (None, "bad/config-fault"))
         assert (await client.write("b", 5)).outcome is Outcome.SENT, "it may be write-only"
 
-    refused = {"a": StatusCode.BadUserAccessDenied, "b": StatusCode.BadNotReadable}
-    play(tags("a", "b", b=", write: {}"), script, refused=refused)
+    rejected = {"a": StatusCode.BadUserAccessDenied, "b": StatusCode.BadNotReadable}
+    play(tags("a", "b", b=", write: {}"), script, refused=rejected)
 
 
 def test_polling_ends_when_the_server_has_room_again(play):
@@ -133,7 +133,7 @@ def test_polling_ends_when_the_server_has_room_again(play):
 
 
 def test_tags_that_match_are_searched_again_until_the_program_is_loaded(monkeypatch):
-    results, taken = [[], [], [("a", {"at": "i=1"})]], []
+    results, discovered = [[], [], [("a", {"at": "i=1"})]], []
 
     async def find(_session, _model):
         return results.pop(0)
@@ -142,10 +142,10 @@ def test_tags_that_match_are_searched_again_until_the_program_is_loaded(monkeypa
 
     async def main():
         finder = tag_finder.TagFinder("press", [("d", SimpleNamespace(match=["/**"]))])
-        finder.take_tags = lambda device, _tags: taken.append(device)
+        finder.take_tags = lambda device, _tags: discovered.append(device)
         task = asyncio.create_task(finder.run(None))
         await asyncio.sleep(1000)
-        assert (taken, finder.warning, task.done()) == (["d"], "", False)
+        assert (discovered, finder.warning, task.done()) == (["d"], "", False)
         task.cancel()
 
     virtual_time.run(main())
@@ -155,7 +155,7 @@ def test_tags_that_match_are_searched_again_until_the_program_is_loaded(monkeypa
 
 
 @pytest.mark.parametrize("limit", [1, 2])
-def test_fewer_publish_requests_wait_after_the_server_rejects_one(play, limit):
+def test_fewer_publish_requests_are_queued_after_rejection(play, limit):
     async def script(client, server):
         await shows(client, "c", 1.0)
         await count_up(server, range(2, 22))
@@ -163,7 +163,9 @@ def test_fewer_publish_requests_wait_after_the_server_rejects_one(play, limit):
         assert client.shown.of("a") == [(value, "good") for value in range(1, 22)]
         assert server.opened == 1
         assert server.count("Publish") < 40
-        assert not any(each.sent for each in server.subscriptions.values()), "all are acknowledged"
+        assert not any(subscription.sent for subscription in server.subscriptions.values()), (
+            "all are acknowledged"
+        )
 
     play(tags("a", "b", "c", b=NORMAL, c=", scan: slow"), script, publish_limit=limit)
 
@@ -189,7 +191,7 @@ def test_a_link_is_not_up_before_its_subscription_delivers(play):
 
 
 @pytest.mark.parametrize("scan", ["normal", "hourly"])
-def test_a_silent_server_is_detected_within_ten_seconds_at_any_scan(play, scan):
+def test_unresponsive_server_is_detected_within_ten_seconds_at_any_scan(play, scan):
     async def script(client, server):
         await until(lambda: client.driver.report(0).is_up)
         await asyncio.sleep(3)
@@ -247,8 +249,8 @@ def test_subscriptions_continue_after_a_short_outage(play, keeps_sessions, outag
         assert bool(server.count("Republish")) is (outage == "silent")
         assert client.driver.report(0).warning == ""
 
-    refused = {"missing": StatusCode.BadNodeIdUnknown}
-    play(tags("a", "still", "missing"), script, keeps_sessions=keeps_sessions, refused=refused)
+    rejected = {"missing": StatusCode.BadNodeIdUnknown}
+    play(tags("a", "still", "missing"), script, keeps_sessions=keeps_sessions, refused=rejected)
 
 
 def test_a_backlog_in_several_messages_is_not_taken_for_the_current_value(play, monkeypatch):
@@ -285,7 +287,7 @@ def test_a_change_in_a_message_that_cannot_be_republished_is_read_and_reported(p
         server.is_silent = False
         await shows(client, "a", 2.0)
         assert good_values(client, "a") == [1.0, 2.0]
-        assert "values are lost" in client.driver.report(0).warning
+        assert "values were lost" in client.driver.report(0).warning
 
     play(tags("a"), script, can_republish=False)
 
@@ -350,7 +352,7 @@ def test_the_status_warns_about_a_standby_and_an_expiring_certificate(play, monk
     async def script(client, _server):
         await shows(client, "a", 1.0)
         assert client.driver.report(0).warning.startswith(
-            "opc.tcp://spare:4840 could not take over: BadSecurityChecksFailed; "
+            "opc.tcp://spare:4840 is not available for failover: BadSecurityChecksFailed; "
             "the certificate of opc.tcp://spare:4840 expires on 2023-11-"
         )
         await asyncio.sleep(61)

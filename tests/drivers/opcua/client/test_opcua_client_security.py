@@ -1,4 +1,4 @@
-"""Which server is believed, as whom the client logs in, and that its channel outlives its tokens."""
+"""Client security: trusting servers, logging in, and renewing channel tokens."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ RAMP = 'ramp: {at: "ns=1;s=plant/Ramp"}'
 
 
 def reason_of(client: ReadingClient) -> str:
-    """Why the link is down."""
+    """Return the reason why the link is down."""
     return str(client.driver.report(0).reason)
 
 
-def test_another_server_is_refused_until_somebody_trusts_it(tmp_path):
+def test_different_server_certificate_is_rejected_until_trusted(tmp_path):
     require("asyncua")
 
     async def scenario() -> None:
@@ -42,8 +42,8 @@ def test_another_server_is_refused_until_somebody_trusts_it(tmp_path):
                 (rejected,) = (client.trusted.parent / "rejected").iterdir()
                 rejected.rename(client.trusted / rejected.name)
                 await client.until(lambda: "gateway opcua trust" not in reason_of(client))
-                (ours,) = (tmp_path / "pki" / "rejected").iterdir()  # now the server decides
-                ours.rename(tmp_path / "pki" / "trusted" / ours.name)
+                (client_file,) = (tmp_path / "pki" / "rejected").iterdir()  # now the server decides
+                client_file.rename(tmp_path / "pki" / "trusted" / client_file.name)
                 await client.until(lambda: client.driver.report(0).is_up)
                 task.cancel()
 
@@ -75,8 +75,8 @@ def test_the_password_is_read_again_for_each_connection(tmp_path):
     ("token_s", "lasts_s"),
     [(4.0, 6.0), pytest.param(4.0, 60.0, marks=(pytest.mark.long, pytest.mark.timeout(200)))],
 )
-def test_a_channel_goes_on_with_new_tokens_and_loses_nothing(tmp_path, monkeypatch, token_s, lasts_s):
-    """Without a new one the server closes the channel soon after."""
+def test_channel_renews_tokens_without_losing_values(tmp_path, monkeypatch, token_s, lasts_s):
+    """Without renewal, the server closes the channel soon after the token expires."""
     require("asyncua")
     from drivers.opcua.client import session
 
@@ -91,14 +91,17 @@ def test_a_channel_goes_on_with_new_tokens_and_loses_nothing(tmp_path, monkeypat
             count = len(client.shown.of("ramp"))
             await client.until(lambda: len(client.shown.of("ramp")) > count + 5)
             assert client.driver.report(0).connects == 1
-            shown = client.shown.of("ramp")
-            assert shown == [(shown[0][0] + step, "good") for step in range(len(shown))]
+            values = client.shown.of("ramp")
+            assert values == [(values[0][0] + step, "good") for step in range(len(values))]
 
     asyncio.run(scenario())
 
 
 def test_a_lost_session_is_closed_before_the_next_one(tmp_path):
-    """Else it takes room at the server until it runs out. Only who opened it can close it."""
+    """Otherwise it occupies a slot on the server until it times out.
+
+    Only the client that opened it can close it.
+    """
     require("asyncua")
 
     async def scenario() -> None:
@@ -114,7 +117,7 @@ def test_a_lost_session_is_closed_before_the_next_one(tmp_path):
             for connects in (1, 2, 3):
                 await client.until(lambda count=connects: client.driver.report(0).connects == count)
                 await client.until(lambda: client.driver.report(0).is_up)
-                await client.until(lambda: len(server.sessions) == 1)  # they live for a minute
+                await client.until(lambda: len(server.sessions) == 1)  # sessions time out after a minute
                 cable.cut()
 
     asyncio.run(scenario())
@@ -137,7 +140,7 @@ def test_a_user_logs_in_with_a_certificate(tmp_path):
             live_plant(tmp_path, plant) as server,
             reading(tmp_path, url_of(server), RAMP, more) as client,
         ):
-            await client.until(lambda: "found another key, expected the RSA key of" in reason_of(client))
+            await client.until(lambda: "found a different key, expected the RSA key of" in reason_of(client))
             key.write_bytes(key_of("user").private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()))
             rejected = tmp_path / "pki" / "rejected"
             await client.until(lambda: rejected.is_dir() and [*rejected.iterdir()])

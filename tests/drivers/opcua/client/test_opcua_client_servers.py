@@ -1,4 +1,6 @@
-"""What servers in the field do, by script and in virtual time: they forget, refuse, and know nothing yet."""
+"""The client against scripted servers in virtual time that lose subscriptions, reject requests
+or lack nodes.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ def all_good(client: ReadingClient, count: int) -> bool:
     )
 
 
-def test_too_long_requests_are_halved_and_there_is_one_subscription_for_each_interval(play):
+def test_oversized_requests_are_halved_with_one_subscription_per_interval(play):
     names = [f"t{number}" for number in range(1200)]
     slow = dict.fromkeys(names[:100], ", scan: normal")
 
@@ -52,9 +54,9 @@ def test_too_long_requests_are_halved_and_there_is_one_subscription_for_each_int
         assert server.session is not None
         assert sorted(server.session.intervals.values()) == [100.0, 1000.0]
         sizes = [
-            len(one.Parameters.ItemsToCreate)
-            for one in server.requests
-            if type(one).__name__ == "CreateMonitoredItemsRequest"
+            len(request.Parameters.ItemsToCreate)
+            for request in server.requests
+            if type(request).__name__ == "CreateMonitoredItemsRequest"
         ]
         assert sum(size for size in sizes if size <= 300) == 1200
         assert len(sizes) < 12
@@ -63,7 +65,7 @@ def test_too_long_requests_are_halved_and_there_is_one_subscription_for_each_int
 
 
 def test_a_session_is_not_left_idle_until_the_server_closes_it(play, monkeypatch):
-    monkeypatch.setattr(scripted_server.Session, "keep_alive", lambda *_: None)  # reports are far apart
+    monkeypatch.setattr(scripted_server.Session, "keep_alive", lambda *_: None)  # notifications are far apart
     monkeypatch.setattr(scripted_server.Session, "TIMEOUT_MS", 1000)
 
     async def script(client: ReadingClient, server: Server) -> None:
@@ -72,36 +74,52 @@ def test_a_session_is_not_left_idle_until_the_server_closes_it(play, monkeypatch
         await asyncio.sleep(0.2)
         before = len(server.requests)
         await asyncio.sleep(0.8)
-        assert [type(one).__name__ for one in server.requests[before:]][:1] == ["ReadRequest"]
+        assert [type(request).__name__ for request in server.requests[before:]][:1] == ["ReadRequest"]
         assert server.session is session
 
     play(tags("a"), script)
 
 
-def test_no_request_is_longer_than_the_server_says(play):
+def test_requests_respect_server_operation_limits(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 10))
-        asked = [one.Parameters for one in server.requests]
-        assert max(len(one.ItemsToCreate) for one in asked if hasattr(one, "ItemsToCreate")) == 3
-        assert max(len(one.NodesToRead) for one in asked if hasattr(one, "NodesToRead")) == 4
+        parameters = [request.Parameters for request in server.requests]
+        assert (
+            max(
+                len(request_parameters.ItemsToCreate)
+                for request_parameters in parameters
+                if hasattr(request_parameters, "ItemsToCreate")
+            )
+            == 3
+        )
+        assert (
+            max(
+                len(request_parameters.NodesToRead)
+                for request_parameters in parameters
+                if hasattr(request_parameters, "NodesToRead")
+            )
+            == 4
+        )
 
     limits = {11705: 4, 11714: 3}  # MaxNodesPerRead, MaxMonitoredItemsPerCall
     play(tags(*"abcdefghij"), script, limits=limits, items_max=5)  # five are polled
 
 
-def test_the_server_samples_and_leaves_out_small_changes(play):
+def test_sampling_interval_and_deadband_are_sent_to_server(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 2))
-        (asked,) = [one.Parameters for one in server.requests if hasattr(one.Parameters, "ItemsToCreate")]
-        a, b = [one.RequestedParameters for one in asked.ItemsToCreate]
-        assert (a.SamplingInterval, b.SamplingInterval) == (250.0, 50.0), "else that of the scan"
+        (parameters,) = [
+            request.Parameters for request in server.requests if hasattr(request.Parameters, "ItemsToCreate")
+        ]
+        a, b = [item.RequestedParameters for item in parameters.ItemsToCreate]
+        assert (a.SamplingInterval, b.SamplingInterval) == (250.0, 50.0), "the default is the scan period"
         assert (a.Filter.DeadbandType, a.Filter.DeadbandValue) == (ua.DeadbandType.Absolute, 0.5)
         assert b.Filter is None
 
     play(tags("a", "b", a=", sampling: 250ms, deadband: 0.5"), script)
 
 
-def test_what_is_refused_for_number_is_polled(play):
+def test_items_beyond_server_limit_are_polled(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 5))
         server.values["e"] = number(7.0)
@@ -109,13 +127,18 @@ def test_what_is_refused_for_number_is_polled(play):
         assert client.value("a") == (1.0, "good")
         octets: list[bytes] = []
         write_data_value(number(7.0), octets.append)
-        said = {name: read_steps(client.parts, "d", name, b"".join(octets)).steps[0].how for name in "ae"}
-        assert said == {"a": "nsu=urn:acme;s=a", "e": "nsu=urn:acme;s=e, polled: BadTooManyMonitoredItems"}
+        explained = {
+            name: read_steps(client.parts, "d", name, b"".join(octets)).steps[0].how for name in "ae"
+        }
+        assert explained == {
+            "a": "nsu=urn:acme;s=a",
+            "e": "nsu=urn:acme;s=e, polled: BadTooManyMonitoredItems",
+        }
 
     play(tags("a", "b", "c", "d", "e"), script, items_max=3)
 
 
-def test_a_session_is_closed_before_the_next_one_and_no_crowd_of_them_comes(play):
+def test_session_is_closed_before_next_and_reconnects_back_off(play):
     async def script(client: ReadingClient, server: Server) -> None:
         for _ in range(20):
             await until(lambda: all_good(client, 1))
@@ -130,8 +153,8 @@ def test_a_session_is_closed_before_the_next_one_and_no_crowd_of_them_comes(play
     play(tags("a"), script)
 
 
-def test_a_value_is_written_alone(play):
-    """Many servers refuse times and a status."""
+def test_value_is_written_without_timestamps_or_status(play):
+    """Many servers reject a write that has timestamps or a status."""
 
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 1))
@@ -144,7 +167,7 @@ def test_a_value_is_written_alone(play):
     play(tags("a", a=", write: {}"), script)
 
 
-def test_a_forgotten_subscription_is_noticed_though_the_server_answers(play):
+def test_lost_subscription_is_detected_while_server_responds(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 2))
         server.mute = {1}
@@ -158,13 +181,13 @@ def test_a_forgotten_subscription_is_noticed_though_the_server_answers(play):
     play(tags("a", "b", b=", scan: normal"), script)
 
 
-def test_an_unknown_node_is_said_once_and_tried_again(play, caplog):
+def test_unknown_node_is_logged_once_and_retried(play, caplog):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: client.value("a") == (1.0, "good"))
         await until(lambda: client.value("b") == (None, "bad/no-such-address"))
         await asyncio.sleep(60)
-        said = [record for record in caplog.records if record.message == "tags cannot be read"]
-        assert [record.tags for record in said] == ["b: nsu=urn:acme;s=b: BadNodeIdUnknown"]
+        logged = [record for record in caplog.records if record.message == "tags cannot be read"]
+        assert [record.tags for record in logged] == ["b: nsu=urn:acme;s=b: BadNodeIdUnknown"]
         server.unknown = set()
         await until(lambda: client.value("b") == (1.0, "good"))
         (device,) = client.driver.report(0).devices
@@ -174,7 +197,7 @@ def test_an_unknown_node_is_said_once_and_tried_again(play, caplog):
     play(tags("a", "b"), script, unknown={"b"})
 
 
-def test_a_server_that_knows_no_node_yet_is_said_in_one_line(play, caplog):
+def test_many_unknown_nodes_are_logged_in_one_line(play, caplog):
     names = [f"t{number}" for number in range(3000)]
 
     async def script(client: ReadingClient, server: Server) -> None:
@@ -187,7 +210,7 @@ def test_a_server_that_knows_no_node_yet_is_said_in_one_line(play, caplog):
     play(tags(*names), script, unknown=set(names))
 
 
-def test_without_a_server_the_gateway_starts_and_goes_on_trying(play):
+def test_gateway_starts_without_server_and_keeps_retrying(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: client.value("a") == (None, "bad/comm-lost"))
         await asyncio.sleep(100)
@@ -203,8 +226,8 @@ def test_without_a_server_the_gateway_starts_and_goes_on_trying(play):
     play(tags("a"), script, is_there=False)
 
 
-def test_one_structure_that_cannot_be_read_harms_no_other(play):
-    own = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
+def test_undecodable_structure_affects_only_its_tag(play):
+    custom = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
 
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: len(client.shown.points) == 3)
@@ -212,27 +235,27 @@ def test_one_structure_that_cannot_be_read_harms_no_other(play):
         assert client.value("b") == (1.0, "good")
         assert client.value("c") == (None, "bad/device-failure"), "though it has a value"
         (device,) = client.driver.report(0).devices
-        assert "a: a structure of the type" in device.reason
+        assert "a: a structure of type" in device.reason
         assert "5001" in device.reason
 
-    values = {"a": DataValue(own), "c": number(5.0, StatusCode.BadSensorFailure)}
+    values = {"a": DataValue(custom), "c": number(5.0, StatusCode.BadSensorFailure)}
     play(tags("a", "b", "c", a=", type: structure"), script, values=values)
 
 
-def test_lost_samples_are_said_counted_and_shown(play, caplog):
+def test_lost_samples_are_logged_counted_and_reported(play, caplog):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 1))
-        assert "server lost values: its queue was too short" in caplog.messages
+        assert "the server lost values: its queue overflowed" in caplog.messages
         report = client.driver.report(now_ns())
         assert report.counters == {"overflows of the server's queues": 1}
-        assert report.warning == "the server's queues were too short 1 time: values are lost"
+        assert report.warning == "the server's queues overflowed 1 time: values were lost"
         report = client.driver.report(now_ns() + 700 * 10**9)
         assert (report.warning, [*report.counters.values()]) == ("", [1])
 
     play(tags("a"), script, values={"a": number(1.0, 0x480)})
 
 
-def test_after_an_update_namespaces_may_have_other_numbers(play):
+def test_namespace_indexes_may_change_after_restart(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 1))
         server.names = [NAMES[0], "urn:new", "urn:acme"]
@@ -249,8 +272,8 @@ def test_after_an_update_namespaces_may_have_other_numbers(play):
     [(3, [2, 3, 4], [5]), (5, [2, 3, 4], [5]), (6, [2, 3, 4, 5], [6])],
     ids=["older", "the last one", "newer"],
 )
-def test_each_value_comes_once_and_what_is_true_now_comes_live(play, now, past, live):
-    """The history ends with 5, and its pages repeat. `now`: what the server reports first."""
+def test_each_value_arrives_once_and_current_value_is_live(play, now, past, live):
+    """The history ends with 5, and its pages repeat. `now` is the first value that the server reports."""
 
     def at(second: int) -> DataValue:
         return DataValue(Variant(BuiltInType.DOUBLE, float(second)), 0, second * 10**9, None)
@@ -264,14 +287,14 @@ def test_each_value_comes_once_and_what_is_true_now_comes_live(play, now, past, 
         await until(lambda: client.value("a") == (live[-1], "good"))
         await asyncio.sleep(5)
         _lost, *batches = client.shown.batches[count:]
-        told = [(batch.cause is Cause.HISTORY, value) for batch in batches for value in batch.values]
-        assert told == [(True, value) for value in past] + [(False, value) for value in live]
+        received = [(batch.cause is Cause.HISTORY, value) for batch in batches for value in batch.values]
+        assert received == [(True, value) for value in past] + [(False, value) for value in live]
 
     play(tags("a"), script, values={"a": at(1)})
 
 
-def test_a_long_past_does_not_hold_up_the_present(play):
-    """Its end comes beside live values, which it does not repeat."""
+def test_long_backfill_does_not_delay_live_values(play):
+    """The rest of the history is read alongside live values, without duplicating them."""
 
     def at(second: int) -> DataValue:
         return DataValue(Variant(BuiltInType.DOUBLE, float(second)), 0, second * 10**9, None)
@@ -295,7 +318,7 @@ def test_a_long_past_does_not_hold_up_the_present(play):
 
 
 def test_values_of_the_history_have_a_deadband_too(play):
-    """What is polled is shown, also where it is what the history said last."""
+    """A polled value is reported even if it equals the last value from the history."""
 
     def at(second: int, value: float) -> DataValue:
         return DataValue(Variant(BuiltInType.DOUBLE, value), 0, second * 10**9, None)
@@ -313,8 +336,8 @@ def test_values_of_the_history_have_a_deadband_too(play):
 
 
 @seeds(2, of=20)
-def test_spoiled_answers_cost_the_connection_and_nothing_else(play, caplog, seed):
-    own = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
+def test_corrupted_responses_only_drop_the_connection(play, caplog, seed):
+    custom = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
 
     async def script(client: ReadingClient, server: Server) -> None:
         for _ in range(20):
@@ -328,10 +351,10 @@ def test_spoiled_answers_cost_the_connection_and_nothing_else(play, caplog, seed
         assert not [record for record in caplog.records if record.exc_info]
 
     more = tags("a", "b", "c", a=", write: {}", b=", type: structure") + ", " + EVENTS
-    play(more, script, values={"b": DataValue(own)}, dice=Random(seed))
+    play(more, script, values={"b": DataValue(custom)}, dice=Random(seed))
 
 
-def test_a_server_without_deadbands_has_them_applied_here(play):
+def test_deadband_is_applied_locally_if_server_lacks_it(play):
     async def script(client: ReadingClient, server: Server) -> None:
         await until(lambda: all_good(client, 1))
         assert server.session is not None
@@ -344,16 +367,16 @@ def test_a_server_without_deadbands_has_them_applied_here(play):
     play(tags("a", a=", deadband: 0.5"), script, has_deadbands=False)
 
 
-def test_who_is_cancelled_while_an_answer_comes_is_no_fault():
-    """As asyncua waits for answers. A TaskGroup takes a subclass of CancelledError for a fault."""
+def test_cancellation_during_response_raises_plain_cancelled_error():
+    """Wait as asyncua waits for responses. A TaskGroup treats a subclass of CancelledError as a failure."""
     from asyncua.client import ua_client
 
     async def main() -> None:
-        answer = asyncio.get_running_loop().create_future()
+        response = asyncio.get_running_loop().create_future()
         task = asyncio.current_task()
-        asyncio.get_running_loop().call_soon(lambda: (answer.set_result(b""), task.cancel()))
+        asyncio.get_running_loop().call_soon(lambda: (response.set_result(b""), task.cancel()))
         with pytest.raises(asyncio.CancelledError) as caught:
-            await ua_client.wait_for(answer, 1)
+            await ua_client.wait_for(response, 1)
         assert caught.type is asyncio.CancelledError
 
     run(main())

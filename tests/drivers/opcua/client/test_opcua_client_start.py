@@ -1,4 +1,4 @@
-"""Where the history of a server is read from after a start: where a real journal ends."""
+"""After a start, the server's history is read from the point where the journal ends."""
 
 import asyncio
 from types import SimpleNamespace
@@ -18,7 +18,7 @@ HOUR = 3600 * S
 
 
 @pytest.mark.parametrize("ahead_ns", [0, -2 * HOUR, 26 * HOUR], ids=["same clock", "behind", "ahead"])
-def test_it_goes_on_after_the_last_value_by_the_clock_of_the_server(ahead_ns):
+def test_backfill_resumes_after_last_value_by_server_clock(ahead_ns):
     async def main():
         past = Past()
         for number in range(200):
@@ -29,7 +29,7 @@ def test_it_goes_on_after_the_last_value_by_the_clock_of_the_server(ahead_ns):
         past.restart(HOUR)
         past.bench.journal.commit()
         service = HistoryService(past.bench.journal, clock=past.clock)
-        known, quiet = [
+        recorded, quiet = [
             SimpleNamespace(
                 point=Point(device=PUMP.device, tag=tag, type=ValueType.FLOAT),
                 call=None,
@@ -43,11 +43,11 @@ def test_it_goes_on_after_the_last_value_by_the_clock_of_the_server(ahead_ns):
                 lost_ns = await last_stop(service, past.clock.wall_ns())
                 assert abs(lost_ns - stopped_ns) < 2 * S
                 await recall(
-                    [known, quiet], service, lost_ns=lost_ns, ahead_ns=ahead_ns, silence_ns=0, is_new=False
+                    [recorded, quiet], service, lost_ns=lost_ns, ahead_ns=ahead_ns, silence_ns=0, is_new=False
                 )
         finally:
             service.close()
-        assert (known.source_ns, known.source_value) == (source_ns, 199.0)
+        assert (recorded.source_ns, recorded.source_value) == (source_ns, 199.0)
         assert abs(quiet.source_ns - (stopped_ns + ahead_ns - LOOK_BACK_NS)) < 2 * S
 
     asyncio.run(main())

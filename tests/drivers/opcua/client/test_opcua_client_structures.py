@@ -1,4 +1,4 @@
-"""Arrays and structures of a server's own types, read and written: asyncua's server has them."""
+"""Reading and writing arrays and server-defined structures, tested against asyncua's server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PUMP = {
 }
 
 
-def test_what_is_read_can_be_changed_and_written_back(tmp_path):
+def test_read_value_can_be_modified_and_written_back(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:
             await client.until(lambda: len(client.shown.points) == 6)
@@ -62,14 +62,18 @@ def test_what_is_read_can_be_changed_and_written_back(tmp_path):
 REFUSED = [
     ("pump", {"Speed": 1}, "without Mode, Limits, Counts, Since: Pump has Speed (double), Name (string)"),
     ("pump", PUMP | {"Pace": 1}, "found Pace: Pump has Speed (double)"),
-    ("pump", PUMP | {"Counts": [1, 70000]}, "Counts: the server has a INT16 there, from -32768 to 32767"),
-    ("levels", {"a": 1}, "found an object, the server has an array of FLOAT there"),
-    ("levels", [1, "x"], "[1]: the server has a FLOAT there, which cannot be 'x'"),
+    (
+        "pump",
+        PUMP | {"Counts": [1, 70000]},
+        "Counts: the value is out of range for the server's type INT16: -32768 to 32767",
+    ),
+    ("levels", {"a": 1}, "found an object, but the server expects an array of FLOAT"),
+    ("levels", [1, "x"], "[1]: cannot convert 'x' to the server's type FLOAT"),
 ]
 
 
 @pytest.mark.long
-def test_what_does_not_fit_is_refused_with_what_the_server_has(tmp_path):
+def test_mismatched_value_is_rejected_with_server_type(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:
             await client.until(lambda: len(client.shown.points) == 6)

@@ -1,4 +1,4 @@
-"""Stand-by servers, expiring server certificates, deprecated policies and resumed sessions, on real ports."""
+"""Standby servers, expiring server certificates, deprecated policies and resumed sessions, on real ports."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def trust_rejected(client: ReadingClient, folder) -> None:
 
 
 @pytest.mark.long
-def test_a_standby_that_could_not_take_over_is_reported_beforehand(tmp_path, monkeypatch, caplog):
+def test_standby_unavailable_for_failover_is_reported_in_advance(tmp_path, monkeypatch, caplog):
     require("asyncua")
     monkeypatch.setattr("drivers.opcua.client.standby.FIRST_RETRY_S", 0.05)
 
@@ -44,15 +44,20 @@ def test_a_standby_that_could_not_take_over_is_reported_beforehand(tmp_path, mon
             cable = await stack.enter_async_context(cable_to(first.listener.bound[1]))
             keys = f'{SECURE}\n    standby: ["{url_of(second)}"]'
             async with reading(tmp_path, cable.url, RAMP, keys) as client:
-                await client.until(lambda: "server is trusted from now on, and no other" in caplog.messages)
+                await client.until(
+                    lambda: (
+                        "server certificate trusted on first use; other certificates will be rejected"
+                        in caplog.messages
+                    )
+                )
                 await trust_rejected(client, tmp_path / "first" / "pki")
-                await client.until(lambda: "could not take over" in client.driver.report(0).warning)
+                await client.until(lambda: "is not available for failover" in client.driver.report(0).warning)
                 await client.until(lambda: "opcua trust --link press" in client.driver.report(0).warning)
-                assert "stand-by server could not take over" in caplog.messages
+                assert "standby server is not available for failover" in caplog.messages
                 await trust_rejected(client, client.trusted.parent)
                 await trust_rejected(client, tmp_path / "second" / "pki")
-                await client.until(lambda: "stand-by server is ready" in caplog.messages, 30)
-                assert "take over" not in client.driver.report(0).warning
+                await client.until(lambda: "standby server is ready" in caplog.messages, 30)
+                assert "failover" not in client.driver.report(0).warning
                 cable.swallows = True
                 cable.cut()
                 await client.until(lambda: len(second.sessions) == 1 and client.driver.report(0).is_up, 30)
@@ -87,15 +92,16 @@ def test_an_expiring_server_certificate_is_announced_and_can_be_accepted(tmp_pat
         expiry.check(trust.server_ends_ns, clock.wall_ns())
         assert expiry.warning.partition(" 20")[0] == text
         assert alarms.sets["link press", "server certificate"] == ([expiry.warning] if text else [])
-    assert caplog.messages.count("server certificate expires") == 1
+    assert caplog.messages.count("server certificate has expired or expires soon") == 1
     clock.shift_ns += 90 * DAY
     with pytest.raises(
-        LinkError, match="not now: renew it at the server, or set expired_certificate: accept"
+        LinkError,
+        match=r"only valid from \S+ to \S+: renew it on the server, or set expired_certificate: accept",
     ):
         trust.check(der(certificate), "opc.tcp://a", link(SECURE))
     accepting = link("expired_certificate: accept")
     assert trust.check(der(certificate), "opc.tcp://a", accepting) == certificate
-    with pytest.raises(LinkError, match="found another server than the trusted one"):
+    with pytest.raises(LinkError, match="the server's certificate differs from the trusted one"):
         trust.check(der(certificate_of("other")), "opc.tcp://a", accepting)
 
 
@@ -166,7 +172,7 @@ def test_no_value_is_lost_in_a_short_outage_of_a_server_without_history(tmp_path
                 client.driver._left.recover = lambda *_: asyncio.sleep(0, False)
             await client.until(lambda: len(ramp()) > 10)
             cable.swallows = True
-            await asyncio.sleep(0.3)  # messages are lost on the way
+            await asyncio.sleep(0.3)  # messages are lost in transit
             cable.cut()
             await client.until(lambda: client.value("name") == (None, "bad/comm-lost"))
             count, cable.swallows = len(ramp()), False

@@ -122,7 +122,7 @@ def test_an_event_with_an_unreadable_field_is_uncertain_and_keeps_the_others(fie
         ),
     ],
 )
-def test_what_was_read_is_written_back_octet_by_octet(variant):
+def test_read_value_is_written_back_byte_for_byte(variant):
     pytest.importorskip("asyncua", reason="the client runs on it")
     from asyncua.ua.ua_binary import variant_to_binary
 
@@ -137,12 +137,12 @@ def test_what_was_read_is_written_back_octet_by_octet(variant):
     [
         (B.BYTE, [1, 2, 3, 4], 2, "expected 2 levels"),
         (B.BYTE, [[1, 2], [3]], 0, "rows of 1 and 2 elements"),
-        (B.BYTE, [[1, 2], [3, 4]], 1, "cannot be an array"),
+        (B.BYTE, [[1, 2], [3, 4]], 1, "cannot convert an array"),
         (B.BYTE, [[1, 2], [300, 4]], 2, r"\[1\]\[0\]: .* to 255"),
         (B.INT64, float(2**53 + 1), 0, "may be rounded"),
-        (B.INT64, 10**400, 0, "INT64 there, from"),
-        (B.DOUBLE, 10**400, 0, "too small"),
-        (B.DOUBLE, [None], 0, "cannot be None"),
+        (B.INT64, 10**400, 0, "out of range for the server's type INT64: -9"),
+        (B.DOUBLE, 10**400, 0, "out of range for the server's type DOUBLE"),
+        (B.DOUBLE, [None], 0, "cannot convert None"),
         (B.DATE_TIME, "1600-12-31T00:00:00Z", 0, "not before 1601"),
         (B.STATUS_CODE, "Fine", 0, "a status such as Good"),
         (B.STRING, GARBLED, 0, "replacement character"),

@@ -1,4 +1,4 @@
-"""Past events from a real journal: what happened, who may know it, pages and filters."""
+"""Event history from a real journal: contents, access control, paging and filters."""
 
 import pytest
 
@@ -43,14 +43,14 @@ class Recording:
         self.site.server.bind(self.site.image.snapshot)
 
     def note(self, batch):
-        """As `ServerEventLog.note`."""
+        """Store `batch` in the journal, as `ServerEventLog.note` does."""
         self.bench.seq += 1
         batch.epoch, batch.seq = self.bench.journal.epoch, self.bench.seq
         self.bench.journal.append(batch, lane=N, stream="history")
         self.bench.journal.commit()
 
     def fail(self, device, times=1):
-        """It is lost and comes back, a second each."""
+        """Take `device` offline for one second and online for one second, `times` times."""
         for _ in range(times):
             for quality in (q.BAD | q.COMM_LOST, q.GOOD):
                 self.site.put(f"{device}/temp", None if quality else 1.0, quality)
@@ -62,7 +62,7 @@ class Recording:
             start_time=start,
             end_time=self.site.clock.wall_ns() if end is None else end,
             filter=structures.EventFilter(
-                select_clauses=[field(one) for one in FIELDS],
+                select_clauses=[field(name) for name in FIELDS],
                 where_clause=where or structures.ContentFilter(),
             ),
         )
@@ -71,29 +71,31 @@ class Recording:
             nodes_to_read=[structures.HistoryReadValueId(node_id=node, continuation_point=point)],
         )
         self.session.role = role
-        answer = self.site.ask(request, self.session)
-        return answer if isinstance(answer, int) else answer.results[0]
+        response = self.site.ask(request, self.session)
+        return response if isinstance(response, int) else response.results[0]
 
     def kinds(self, *args, **more):
         return kinds(self.read(*args, **more))
 
 
 def kinds(result):
-    """Type and source of each."""
+    """Return the type and source of each event."""
     assert result.status_code in {0, StatusCode.GoodNoData}
-    return [(one.event_fields[0].value, one.event_fields[1].value) for one in result.history_data.events]
+    return [
+        (event.event_fields[0].value, event.event_fields[1].value) for event in result.history_data.events
+    ]
 
 
 @pytest.fixture
 def recording(tmp_path):
-    found = Recording(tmp_path)
-    found.site.put("press-1/temp", 1.0)
-    found.site.put("press-2/temp", 1.0)
-    yield found
-    found.service.close()
+    recorder = Recording(tmp_path)
+    recorder.site.put("press-1/temp", 1.0)
+    recorder.site.put("press-2/temp", 1.0)
+    yield recorder
+    recorder.service.close()
 
 
-def test_what_happened_while_no_client_was_there(recording):
+def test_events_are_recorded_without_connected_client(recording):
     recording.fail("press-1")
     recording.fail("press-2")
     first = [(DEVICE_FAILURE, "press-1"), (SYSTEM, "press-1")]
@@ -109,20 +111,20 @@ def test_what_happened_while_no_client_was_there(recording):
     ]
 
 
-def test_pages_are_the_whole_whatever_the_filter_leaves_out(recording, monkeypatch):
+def test_filtered_pages_add_up_to_full_result(recording, monkeypatch):
     monkeypatch.setattr(past_events, "LOOKED_AT_MAX", 7)
     recording.fail("press-1", 20)
     recording.fail("press-2", 3)
     page = recording.read(point("press-2"), count=2)
-    found = kinds(page)
+    paged = kinds(page)
     while page.continuation_point:
         page = recording.read(point("press-2"), count=2, point=page.continuation_point)
-        found += kinds(page)
+        paged += kinds(page)
         assert len(kinds(page)) <= 2
-    assert found == [(DEVICE_FAILURE, "press-2"), (SYSTEM, "press-2")] * 3
+    assert paged == [(DEVICE_FAILURE, "press-2"), (SYSTEM, "press-2")] * 3
 
 
-def test_past_commands_are_for_engineers(recording):
+def test_command_history_requires_engineer_role(recording):
     command = Command(
         id="1", device="press-1", tag="sp", value=5.0, issuer="api", received_ns=1, deadline_monotonic_ns=1
     )
@@ -132,7 +134,7 @@ def test_past_commands_are_for_engineers(recording):
     assert recording.kinds(role=Role.ENGINEER) == [(AUDIT_WRITE, "Attribute/Write")]
 
 
-def test_alarms_and_reloads_are_there_too(recording):
+def test_alarms_and_reloads_are_recorded(recording):
     alarms = AlarmList(
         AlarmState(source="press-1/temp", condition="high"), now_ns=recording.site.clock.wall_ns
     )
@@ -144,7 +146,7 @@ def test_alarms_and_reloads_are_there_too(recording):
     assert recording.kinds() == [(NodeId(0, 9482), "press-1/temp"), (MODEL_CHANGE, "Server")]
 
 
-def test_where_nothing_is_kept_it_is_refused(tmp_path, recording):
+def test_event_history_is_unsupported_without_journal(tmp_path, recording):
     (notifier,) = recording.site.read(SERVER, attribute=12)
     assert notifier.value.value == 5
     assert recording.site.read(ACCESS_HISTORY_EVENTS)[0].value.value is True
@@ -158,6 +160,6 @@ def test_where_nothing_is_kept_it_is_refused(tmp_path, recording):
     assert notifier.value.value == 1
 
 
-def test_an_event_is_the_same_after_the_journal():
+def test_event_encoding_round_trip():
     octets = encoded_event(FAILURE, is_audit=True)
     assert decoded_event(octets) == (FAILURE, True)

@@ -1,4 +1,4 @@
-"""Events: what happens, who is told, and the filters of clients."""
+"""Events: their sources, their recipients and client filters."""
 
 import random
 import time
@@ -35,8 +35,8 @@ def text(value):
     return literal(BuiltInType.STRING, value)
 
 
-def element(place):
-    return structures.ElementOperand(index=place)
+def element(index):
+    return structures.ElementOperand(index=index)
 
 
 @pytest.fixture(scope="module")
@@ -81,9 +81,9 @@ SEVERITY = field("Severity")
         (True, [(Operator.IS_NULL, field("Severity", kind=AUDIT))]),  # a field of another type
     ],
 )
-def test_a_where_clause_decides(site, passes, elements):
-    found = WhereClause(clause(*elements), site.server._point_services.space.is_subtype)
-    assert found.passes(FAILURE) is passes
+def test_where_clause_evaluation(site, passes, elements):
+    where = WhereClause(clause(*elements), site.server._point_services.space.is_subtype)
+    assert where.passes(FAILURE) is passes
 
 
 @pytest.mark.parametrize(
@@ -92,25 +92,25 @@ def test_a_where_clause_decides(site, passes, elements):
         (StatusCode.BadFilterOperandCountMismatch, [(Operator.EQUALS, SEVERITY)]),
         (StatusCode.BadFilterOperatorUnsupported, [(Operator.IN_VIEW, SEVERITY)]),
         (StatusCode.BadFilterOperatorUnsupported, [(99, SEVERITY)]),
-        (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, element(0))]),  # it would never end
+        (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, element(0))]),  # a cyclic reference
         (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, element(7))]),
         (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, None)]),
         (StatusCode.BadContentFilterInvalid, [(Operator.IS_NULL, SEVERITY)] * 101),
     ],
 )
-def test_a_where_clause_that_makes_no_sense_is_refused(status, elements):
-    with pytest.raises(Refused) as refused:
+def test_invalid_where_clause_is_rejected(status, elements):
+    with pytest.raises(Refused) as raised:
         WhereClause(clause(*elements), lambda *_: True)
-    assert refused.value.status is status
+    assert raised.value.status is status
 
 
-def test_each_element_is_worked_out_once(site):
-    """Else this one would take longer than the world is old."""
-    elements = [(Operator.AND, element(place + 1), element(place + 1)) for place in range(99)]
-    found = WhereClause(
+def test_each_element_is_evaluated_once(site):
+    """Otherwise this clause would take exponential time."""
+    elements = [(Operator.AND, element(index + 1), element(index + 1)) for index in range(99)]
+    where = WhereClause(
         clause(*elements, (Operator.OF_TYPE, type_of(BASE))), site.server._point_services.space.is_subtype
     )
-    assert found.passes(FAILURE)
+    assert where.passes(FAILURE)
 
 
 VALUES = [
@@ -125,24 +125,24 @@ VALUES = [
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_any_values_in_a_where_clause_are_decided(site, seed):
+def test_where_clause_evaluates_with_arbitrary_values(site, seed):
     dice = random.Random(seed)
     counts = {Operator.IS_NULL: 1, Operator.NOT: 1, Operator.OF_TYPE: 1, Operator.BETWEEN: 3}
-    operators = [one for one in Operator if one not in {Operator.IN_VIEW, Operator.RELATED_TO}]
+    operators = [member for member in Operator if member not in {Operator.IN_VIEW, Operator.RELATED_TO}]
     passed = 0
     for _ in range(1000):
         elements = []
-        for place in range(4):
+        for index in range(4):
             operator = dice.choice(operators)
             operands = [
-                element(dice.randrange(place + 1, 4))
-                if place < 3 and dice.random() < 0.4
+                element(dice.randrange(index + 1, 4))
+                if index < 3 and dice.random() < 0.4
                 else dice.choice((SEVERITY, field("Message"), field("Time"), literal(*dice.choice(VALUES))))
                 for _ in range(counts.get(operator, 2))
             ]
             elements.append((operator, *operands))
-        found = WhereClause(clause(*elements), site.server._point_services.space.is_subtype)
-        passed += found.passes(FAILURE)
+        where = WhereClause(clause(*elements), site.server._point_services.space.is_subtype)
+        passed += where.passes(FAILURE)
     assert 0 < passed < 1000
 
 
@@ -155,31 +155,31 @@ def test_any_values_in_a_where_clause_are_decided(site, seed):
         (True, "a[", "a["),
     ],
 )  # fmt: skip
-def test_like(is_like, value, pattern):
+def test_like_operator(is_like, value, pattern):
     assert like(value, pattern) is is_like
 
 
-def test_no_pattern_takes_long():
-    began = time.process_time()
+def test_like_pattern_cannot_take_exponential_time():
+    started = time.process_time()
     assert not like("a" * 10_000, "%a" * 400 + "b")
-    assert time.process_time() - began < 20
+    assert time.process_time() - started < 20
 
 
 def watch(client, subscription, node=SERVER, where=None, **parameters):
-    asked = structures.EventFilter(
-        select_clauses=[field(one) for one in FIELDS], where_clause=where or structures.ContentFilter()
+    event_filter = structures.EventFilter(
+        select_clauses=[field(name) for name in FIELDS], where_clause=where or structures.ContentFilter()
     )
     (result,) = client.monitor(
-        subscription, node, attribute=AttributeId.EVENT_NOTIFIER, filter=asked, **parameters
+        subscription, node, attribute=AttributeId.EVENT_NOTIFIER, filter=event_filter, **parameters
     )
     return result
 
 
 def events(client):
     return [
-        [one.value for one in event.event_fields]
-        for answer in client.answers
-        for part in answer.notification_message.notification_data
+        [variant.value for variant in event.event_fields]
+        for response in client.answers
+        for part in response.notification_message.notification_data
         for event in structures.decode_extension(part).events
     ]
 
@@ -190,7 +190,7 @@ def told(site, client):
     return [(kind, name, severity) for kind, name, _, severity in events(client)]
 
 
-def test_a_device_that_stops_answering_is_an_event_of_itself_and_of_the_server(tmp_path):
+def test_device_failure_event_is_reported_on_device_and_server(tmp_path):
     site = ServedSite(tmp_path)
     site.put("press-1/temp", 1.0)
     clients = [Client(site) for _ in range(3)]
@@ -203,7 +203,7 @@ def test_a_device_that_stops_answering_is_an_event_of_itself_and_of_the_server(t
     assert [told(site, client) for client in clients] == [expected, expected, []]
 
 
-def test_who_commands_what_is_for_engineers(tmp_path):
+def test_command_audit_events_require_engineer_role(tmp_path):
     site = ServedSite(tmp_path)
     operator, engineer = Client(site), Client(site)
     engineer.role = Role.ENGINEER
@@ -222,12 +222,12 @@ def test_who_commands_what_is_for_engineers(tmp_path):
     assert told(site, operator) == []
     assert told(site, engineer) == [(NodeId(0, 2100), "Attribute/Write", 500)]
     assert events(engineer)[0][2].text == "press-1/sp = 5.0: rejected, too hot"
-    engineer.role = Role.OPERATOR  # somebody changed it meanwhile
+    engineer.role = Role.OPERATOR  # the role was changed in the meantime
     site.server.commanded(command, command.result(Outcome.VERIFIED))
     assert len(told(site, engineer)) == 1
 
 
-def test_events_that_a_queue_lost_are_said_by_one(tmp_path):
+def test_queue_overflow_is_reported_by_one_event(tmp_path):
     site = ServedSite(tmp_path)
     client = Client(site)
     subscription = client.subscribe().subscription_id
@@ -237,11 +237,17 @@ def test_events_that_a_queue_lost_are_said_by_one(tmp_path):
     assert [kind for kind, *_ in told(site, client)] == [QUEUE_OVERFLOW, DEVICE_FAILURE, DEVICE_FAILURE]
 
 
-def test_the_usual_sizes_of_a_queue_ask_for_ours():
-    assert [event_queue(asked, 1000) for asked in (0, 1, 0xFFFF_FFFF, 5, 5000)] == [1000, 1000, 1000, 5, 1000]
+def test_special_queue_sizes_select_server_default():
+    assert [event_queue(requested, 1000) for requested in (0, 1, 0xFFFF_FFFF, 5, 5000)] == [
+        1000,
+        1000,
+        1000,
+        5,
+        1000,
+    ]
 
 
-def test_what_has_no_events_is_refused(site):
+def test_event_item_on_node_without_events_is_rejected(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     assert watch(client, subscription, point("press-1/temp")).status_code == StatusCode.BadAttributeIdInvalid
@@ -250,7 +256,7 @@ def test_what_has_no_events_is_refused(site):
     assert result.status_code == StatusCode.BadEventFilterInvalid
 
 
-def test_nothing_is_watched_for_nobody(tmp_path):
+def test_deleting_event_item_removes_watcher(tmp_path):
     site = ServedSite(tmp_path)
     client = Client(site)
     subscription = client.subscribe().subscription_id
@@ -264,7 +270,7 @@ def test_nothing_is_watched_for_nobody(tmp_path):
     assert site.image.snapshot(layout).watchers == ()
 
 
-def test_clients_and_the_log_say_in_time_that_the_certificate_ends(tmp_path, caplog):
+def test_certificate_expiry_is_reported_as_event_and_logged(tmp_path, caplog):
     site = ServedSite(tmp_path)
     client = Client(site)
     watch(client, client.subscribe().subscription_id)
@@ -272,5 +278,5 @@ def test_clients_and_the_log_say_in_time_that_the_certificate_ends(tmp_path, cap
     site.server.endpoints = SimpleNamespace(identity=SimpleNamespace(ends_ns=ends_ns))
     site.server._look_at_certificate()
     assert told(site, client) == [(SYSTEM, "Server", 500)]
-    assert "ends in 30 days" in events(client)[0][2].text
+    assert "expires in 30 days" in events(client)[0][2].text
     assert [record.next for record in caplog.records] == ["gateway opcua renew"]

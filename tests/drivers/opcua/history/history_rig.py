@@ -39,7 +39,7 @@ class Space:
 
 
 class Client(Session):
-    """Asks and waits."""
+    """A session that sends HistoryRead requests and waits for the responses."""
 
     def __init__(self, reading, past):
         super().__init__()
@@ -84,15 +84,15 @@ class Client(Session):
         )
 
     def values(self, result):
-        """(seconds, value) of each."""
+        """Return the (seconds, value) pair of each value in `result`."""
         return [
-            ((one.source_time_ns - self.begin_ns) / S, one.value and one.value.value)
-            for one in result.history_data.data_values
+            ((data.source_time_ns - self.begin_ns) / S, data.value and data.value.value)
+            for data in result.history_data.data_values
         ]
 
 
 def run(scenario, *, bad=(), off_at=None):
-    """Fifty values, one a second: 0, 1, 2 …"""
+    """Run `scenario` against a journal of fifty values, one per second: 0, 1, 2 …"""
 
     async def main():
         past = Past()
@@ -122,4 +122,4 @@ def run(scenario, *, bad=(), off_at=None):
 
 
 def numbers(first, last, step=1):
-    return [(float(one), float(one)) for one in range(first, last, step)]
+    return [(float(number), float(number)) for number in range(first, last, step)]

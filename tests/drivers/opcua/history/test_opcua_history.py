@@ -1,4 +1,6 @@
-"""History from a real journal: raw values both ways and in pages, values at times, and aggregates."""
+"""History from a real journal: raw values in both directions and in pages, values at given times, and
+aggregates.
+"""
 
 import pytest
 
@@ -33,7 +35,7 @@ from tests.pipeline.journal.historian_model import PUMP
 from tests.pipeline.journal.support import SECOND_NS as S
 
 
-def test_forwards_the_start_is_in_it_and_the_end_is_not():
+def test_forward_read_includes_start_and_excludes_end():
     async def scenario(client):
         assert client.values(await client.raw(5, 10)) == numbers(5, 10)
         assert client.values(await client.raw(5, None, 3)) == numbers(5, 8)
@@ -41,7 +43,7 @@ def test_forwards_the_start_is_in_it_and_the_end_is_not():
     run(scenario)
 
 
-def test_backwards_the_newest_comes_first():
+def test_backward_read_returns_newest_first():
     async def scenario(client):
         assert client.values(await client.raw(10, 5)) == numbers(10, 5, -1)
         assert client.values(await client.raw(None, 10, 3)) == numbers(10, 7, -1)
@@ -49,26 +51,26 @@ def test_backwards_the_newest_comes_first():
     run(scenario)
 
 
-@pytest.mark.parametrize("ready", [50_000, 0])  # with what was read ahead, and without room for it
+@pytest.mark.parametrize("ready", [50_000, 0])  # with and without read-ahead
 @pytest.mark.parametrize(("start", "end"), [(0, 60), (60, -1)])
-def test_pages_are_the_whole_in_order_and_none_twice(start, end, ready, monkeypatch):
+def test_pages_add_up_to_full_result_in_order(start, end, ready, monkeypatch):
     monkeypatch.setattr(continuation, "READY_MAX", ready)
 
     async def scenario(client):
-        whole = client.values(await client.raw(start, end))
+        all_values = client.values(await client.raw(start, end))
         page = await client.raw(start, end, 7)
-        found = client.values(page)
-        assert len(found) == 7
+        paged = client.values(page)
+        assert len(paged) == 7
         while page.continuation_point:
             page = await client.raw(start, end, 7, page.continuation_point)
-            found += client.values(page)
-        assert found == whole
-        assert len(whole) == 50
+            paged += client.values(page)
+        assert paged == all_values
+        assert len(all_values) == 50
 
     run(scenario)
 
 
-@pytest.mark.parametrize("ready", [50_000, 0])  # as above
+@pytest.mark.parametrize("ready", [50_000, 0])  # with and without read-ahead
 @pytest.mark.parametrize(
     ("start", "end", "expected"), [(0, 50, numbers(0, 50)), (60, -1, numbers(49, -1, -1))]
 )
@@ -77,19 +79,19 @@ def test_new_values_do_not_move_a_continuation_point(start, end, expected, ready
 
     async def scenario(client):
         page = await client.raw(start, end, 7)
-        found = client.values(page)
+        paged = client.values(page)
         while page.continuation_point:
             client.past.put(PUMP, (99.0, 0.0))
             client.past.wait(S)
             client.now_ns = client.past.clock.wall_ns()
             page = await client.raw(start, end, 7, page.continuation_point)
-            found += client.values(page)
-        assert found == expected
+            paged += client.values(page)
+        assert paged == expected
 
     run(scenario)
 
 
-def test_continuation_points_are_released_and_never_made_up():
+def test_released_and_unknown_continuation_points_are_invalid():
     async def scenario(client):
         page = await client.raw(0, 50, 7)
         release = await client.ask(
@@ -105,22 +107,22 @@ def test_continuation_points_are_released_and_never_made_up():
     run(scenario)
 
 
-def test_bounds_say_what_held_before_and_came_after():
+def test_bounds_are_values_before_and_after_range():
     async def scenario(client):
-        found = client.values(await client.raw(5.5, 7.5, return_bounds=True))
-        assert found == numbers(5, 9)
+        values = client.values(await client.raw(5.5, 7.5, return_bounds=True))
+        assert values == numbers(5, 9)
         missing = await client.raw(-5, 1, return_bounds=True)
         assert missing.history_data.data_values[0].status == StatusCode.BadBoundNotFound
 
     run(scenario)
 
 
-def test_at_a_time_it_is_the_value_that_held():
+def test_read_at_time_returns_preceding_value():
     async def scenario(client):
         times = [client.at(second) for second in (7, 3.5, -1)]
         result = await client.ask(structures.ReadAtTimeDetails(req_times=times))
         assert client.values(result) == [(7.0, 7.0), (3.5, 3.0), (-1.0, None)]
-        status = [one.status for one in result.history_data.data_values]
+        status = [data_value.status for data_value in result.history_data.data_values]
         assert status == [0, 0x402, StatusCode.BadNoData]
 
     run(scenario)
@@ -156,7 +158,7 @@ def test_aggregates_over_spans(aggregate, expected):
     run(scenario)
 
 
-def test_bad_values_are_left_out_and_doubted():
+def test_bad_values_are_excluded_and_make_result_uncertain():
     async def scenario(client):
         (average,) = (await client.processed(AVERAGE, 0, 10, 10)).history_data.data_values
         assert average.value.value == pytest.approx(sum(range(8)) / 8)
@@ -164,23 +166,23 @@ def test_bad_values_are_left_out_and_doubted():
         (good,) = (await client.processed(GOOD_MS, 0, 10, 10)).history_data.data_values
         assert good.value.value == 8000.0
         for aggregate, expected in ((PERCENT_GOOD, 80.0), (PERCENT_BAD, 20.0), (BAD_MS, 2000.0)):
-            (found,) = (await client.processed(aggregate, 0, 10, 10)).history_data.data_values
-            assert found.value.value == expected
+            (data_value,) = (await client.processed(aggregate, 0, 10, 10)).history_data.data_values
+            assert data_value.value.value == expected
 
     run(scenario, bad=(8, 9))
 
 
-def test_a_time_without_a_gateway_is_shown_as_bad():
+def test_gateway_downtime_is_bad_data_lost():
     async def scenario(client):
         data = (await client.raw(0, 50)).history_data.data_values
-        lost = [one for one in data if one.status == StatusCode.BadDataLost]
+        lost = [data_value for data_value in data if data_value.status == StatusCode.BadDataLost]
         assert len(lost) == 1
         assert len(data) == 51
 
     run(scenario, off_at=20)
 
 
-def test_what_cannot_be_answered_has_its_status():
+def test_unsupported_history_request_returns_status():
     async def scenario(client):
         raw = structures.ReadRawModifiedDetails(start_time=client.at(0), end_time=client.at(5))
         assert (await client.ask(raw, OTHER)).status_code == StatusCode.BadHistoryOperationUnsupported

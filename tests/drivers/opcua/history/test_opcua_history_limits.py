@@ -1,4 +1,4 @@
-"""History reads at the edges: unknown time, bounds in pages, and more values than fit a page."""
+"""Edge cases of history reads: periods without data, bounds in pages, and more values than fit on a page."""
 
 import pytest
 
@@ -20,7 +20,7 @@ async def status_and_value(client, name, start, end):
     return result.status & CODE_MASK, result.value and result.value.value
 
 
-def test_unknown_time_is_never_good_and_never_added():
+def test_period_without_data_is_neither_good_nor_summed():
     async def scenario(client):
         for name in NUMERIC:
             for start, end in ((-3600, 4), (45, 3600)):
@@ -82,7 +82,7 @@ def test_long_reads_go_page_by_page(monkeypatch):
     run(scenario)
 
 
-def test_a_tag_with_a_history_says_that_it_is_stepped(tmp_path):
+def test_history_configuration_of_tag_is_stepped(tmp_path):
     text = SITE.replace("links:\n", 'journal: {history: {match: ["*/temp"]}}\nlinks:\n')
     site = ServedSite(tmp_path, text=text)
 

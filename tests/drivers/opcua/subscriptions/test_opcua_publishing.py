@@ -21,13 +21,13 @@ FARAWAY_MS = 10**7
 
 
 def refusal(call, *args, **named):
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         call(*args, **named)
-    return refused.value.status
+    return raised.value.status
 
 
 def subscribed(*, limits=None, points=1, **settings):
-    """A client with items for some points, read once."""
+    """Return a plant that was scanned once, and a client with a subscription to its points."""
     plant = Plant(*[ValueType.FLOAT] * points, limits=limits)
     plant.read(*[0.0] * points)
     client = Client(plant)
@@ -38,12 +38,15 @@ def subscribed(*, limits=None, points=1, **settings):
 
 
 def sequences(client):
-    return [one.message.sequence for one in client.published]
+    return [published.message.sequence for published in client.published]
 
 
 def is_farewell(published, status):
-    (one,) = published.message.notifications
-    return one.type_id == STATUS_CHANGE and one.body == int(status).to_bytes(4, "little") + b"\0"
+    (notification,) = published.message.notifications
+    return (
+        notification.type_id == STATUS_CHANGE
+        and notification.body == int(status).to_bytes(4, "little") + b"\0"
+    )
 
 
 # Cycles
@@ -56,8 +59,8 @@ def test_the_first_message_comes_after_one_cycle_and_then_keep_alives():
     client.ask(10)
     plant.pass_to(1700)
     assert client.at_ms == [100, 600, 1100, 1600]
-    assert sequences(client) == [1, 1, 1, 1]  # of the next notification, which has not come
-    assert all(one.message.notifications == () for one in client.published)
+    assert sequences(client) == [1, 1, 1, 1]  # keep-alives carry the sequence number of the next notification
+    assert all(published.message.notifications == () for published in client.published)
 
 
 def test_keep_alives_count_from_the_last_notification():
@@ -80,7 +83,7 @@ def test_a_late_publish_request_gets_the_newest_at_once():
     assert client.values() == [0.0, 1.0]
 
 
-def test_a_disabled_subscription_only_says_that_it_lives():
+def test_disabled_subscription_sends_only_keep_alives():
     plant, client, subscription = subscribed(keep_alive=3)
     subscription.is_enabled = False
     client.ask(10)
@@ -91,11 +94,13 @@ def test_a_disabled_subscription_only_says_that_it_lives():
     assert client.values() == [0.0]
 
 
-def test_a_message_has_no_more_values_than_asked_for_and_the_rest_follows_at_once():
+def test_message_respects_notification_limit_and_rest_follows_immediately():
     plant, client, _ = subscribed(points=7, most=3)
     client.ask(2)
     plant.pass_to(100)
-    assert [(len(one.message.notifications), one.has_more) for one in client.published] == [(1, True)] * 2
+    assert [(len(published.message.notifications), published.has_more) for published in client.published] == [
+        (1, True)
+    ] * 2
     client.ask()
     assert client.at_ms == [100, 100, 100]
     assert not client.published[-1].has_more
@@ -120,7 +125,12 @@ def test_the_highest_priority_goes_first_and_equals_take_turns():
     for at_ms in (100, 200, 300, 400):
         plant.pass_to(at_ms)
         client.ask()
-    assert [one.subscription_id for one in client.published] == [first.id, second.id, first.id, second.id]
+    assert [published.subscription_id for published in client.published] == [
+        first.id,
+        second.id,
+        first.id,
+        second.id,
+    ]
     client.ask(2)
     assert client.published[-1].subscription_id == low.id
 
@@ -137,7 +147,7 @@ def test_sequence_numbers_wrap_to_one(monkeypatch):
     assert sequences(client) == [1, 2, 3, 1, 2]
 
 
-def test_a_changed_interval_holds_at_once():
+def test_modified_interval_applies_immediately():
     plant, client, subscription = subscribed(interval_ms=100_000)
     client.ask()
     settings = plant.server.modify(
@@ -149,7 +159,7 @@ def test_a_changed_interval_holds_at_once():
     assert client.at_ms == [50]
 
 
-def test_many_items_are_published_in_turns_so_that_devices_are_read_in_between():
+def test_many_items_are_published_in_slices():
     plant = Plant(*[ValueType.FLOAT] * 600)
     plant.read(*[0.0] * 600)
     clients = [Client(plant, name) for name in range(5)]
@@ -166,8 +176,8 @@ def test_many_items_are_published_in_turns_so_that_devices_are_read_in_between()
     assert served == [2, 4, 5]
 
 
-def test_scans_do_not_wait_for_what_clients_are_told():
-    """They begin each 50 ms, and a cycle ends 10 ms later, also after some were missed."""
+def test_publishing_is_scheduled_between_scans():
+    """Scans start every 50 ms, and a publishing cycle ends 10 ms later, even after missed cycles."""
     plant = Plant(publish_at=between_scans)
     client = Client(plant)
     plant.pass_to(33)
@@ -176,7 +186,7 @@ def test_scans_do_not_wait_for_what_clients_are_told():
     for at_ms in range(50, 1000, 50):
         plant.pass_to(at_ms)
         plant.read(float(at_ms))
-    plant.now_ms = 1275  # nobody had time
+    plant.now_ms = 1275  # the event loop was busy
     for at_ms in range(1300, 1600, 50):
         plant.pass_to(at_ms)
         plant.read(float(at_ms))
@@ -188,20 +198,20 @@ def test_scans_do_not_wait_for_what_clients_are_told():
 # Publish requests
 
 
-def test_without_a_subscription_there_is_nothing_to_wait_for():
+def test_publish_without_subscription_is_rejected():
     client = Client(Plant())
     client.ask()
     assert client.faults == [StatusCode.BadNoSubscription]
 
 
 @reaches("drivers.opcua.subscriptions.limits.Limits.publish_requests_max")
-def test_the_oldest_of_too_many_requests_is_refused():
+def test_oldest_of_too_many_requests_is_rejected():
     _, client, _ = subscribed(limits=Limits(publish_requests_max=3))
     client.ask(5)
     assert client.faults == [StatusCode.BadTooManyPublishRequests] * 2
 
 
-def test_a_request_whose_client_gave_up_is_not_used():
+def test_expired_publish_request_is_not_used():
     plant, client, _ = subscribed(interval_ms=1000)
     client.ask(expires_ms=500)
     client.ask()
@@ -220,7 +230,7 @@ def test_requests_end_with_the_last_subscription():
 # Lost messages
 
 
-def test_what_is_not_acknowledged_can_be_had_again():
+def test_unacknowledged_message_can_be_republished():
     plant, client, subscription = subscribed()
     client.ask(10)
     for at_ms in (150, 250):
@@ -234,7 +244,7 @@ def test_what_is_not_acknowledged_can_be_had_again():
     for _ in range(9):
         plant.pass_to(plant.now_ms + 100)
         plant.read(float(plant.now_ms))
-    assert [one.results for one in client.published if one.results] == [
+    assert [published.results for published in client.published if published.results] == [
         [StatusCode.Good, StatusCode.BadSequenceNumberUnknown, StatusCode.BadSubscriptionIdInvalid]
     ]
     assert refusal(plant.server.republish, "mes", subscription.id, 2) is StatusCode.BadMessageNotAvailable
@@ -242,7 +252,7 @@ def test_what_is_not_acknowledged_can_be_had_again():
 
 
 @reaches("drivers.opcua.subscriptions.limits.Limits.kept_messages_max")
-def test_a_client_that_acknowledges_nothing_costs_a_limited_memory():
+def test_retransmission_queue_is_bounded():
     plant, client, subscription = subscribed(limits=Limits(kept_messages_max=5))
     for at_ms in range(50, 2050, 100):
         plant.pass_to(at_ms)
@@ -252,7 +262,7 @@ def test_a_client_that_acknowledges_nothing_costs_a_limited_memory():
     assert subscription.lost == len(client.published) - 5
 
 
-def test_messages_that_nobody_took_come_first_after_the_cut():
+def test_undelivered_messages_are_sent_first_after_reconnect():
     plant, client, _ = subscribed()
     client.ask(10)
     plant.pass_to(150)
@@ -265,14 +275,16 @@ def test_messages_that_nobody_took_come_first_after_the_cut():
     client.ask(10)
     plant.pass_to(1000)
     assert client.values() == [0.0, 150.0, 250.0, 350.0, 450.0, 550.0]
-    numbers = [one.message.sequence for one in client.published if one.message.notifications]
+    numbers = [
+        published.message.sequence for published in client.published if published.message.notifications
+    ]
     assert numbers == list(range(1, len(numbers) + 1))
 
 
 # Sessions
 
 
-def test_a_subscription_nobody_asks_for_ends_with_its_lifetime():
+def test_subscription_without_publish_requests_expires():
     plant, client, subscription = subscribed(lifetime=30)
     plant.pass_to(2900)
     assert len(plant.server) == 1
@@ -292,7 +304,7 @@ def test_any_request_for_it_keeps_a_subscription_alive():
     assert len(plant.server) == 1
 
 
-def test_another_session_takes_over_with_current_values():
+def test_transfer_to_another_session_sends_current_values():
     plant, old, subscription = subscribed()
     old.ask(2)
     plant.pass_to(150)
@@ -310,7 +322,7 @@ def test_another_session_takes_over_with_current_values():
     assert refusal(plant.server.find, "mes", subscription.id) is StatusCode.BadSubscriptionIdInvalid
 
 
-def test_a_subscription_outlives_its_session_until_somebody_takes_it():
+def test_subscription_outlives_session_and_can_be_transferred():
     plant, client, subscription = subscribed()
     client.ask()
     plant.pass_to(100)
@@ -325,7 +337,7 @@ def test_a_subscription_outlives_its_session_until_somebody_takes_it():
     assert new.values() == [150.0, 250.0, 350.0, 450.0, 550.0]
 
 
-def test_a_closed_session_takes_its_subscriptions_along():
+def test_closing_session_deletes_its_subscriptions():
     plant, client, _ = subscribed(points=3)
     client.ask()
     plant.server.session_closed("mes", deletes=True)
@@ -341,23 +353,24 @@ def test_a_closed_session_takes_its_subscriptions_along():
     "drivers.opcua.subscriptions.limits.Limits.subscriptions_max",
     "drivers.opcua.subscriptions.limits.Limits.session_subscriptions_max",
 )
-def test_subscriptions_are_limited_for_each_session_and_in_all():
+def test_subscriptions_are_limited_per_session_and_in_total():
     plant = Plant(limits=Limits(session_subscriptions_max=2, subscriptions_max=3))
     first, second = Client(plant, "first"), Client(plant, "second")
     first.subscribe(), first.subscribe(), second.subscribe()
     assert refusal(first.subscribe) is StatusCode.BadTooManySubscriptions
     assert refusal(second.subscribe) is StatusCode.BadTooManySubscriptions
     plant.server.session_closed("first", deletes=False)
-    second.subscribe()  # in the place of one that was left behind
+    second.subscribe()  # evicts an orphaned subscription
     assert len(plant.server) == 3
 
 
 @reaches("drivers.opcua.subscriptions.limits.Limits.items_max")
-def test_items_whose_clients_are_gone_give_way_and_others_do_not():
-    """The session that is over first, then the client that is silent longest."""
-    gone = set()
+def test_only_items_of_disconnected_clients_are_evicted():
+    """The closed session is evicted first, then the client that has been idle longest."""
+    disconnected = set()
     plant = Plant(
-        limits=Limits(items_max=6, subscription_items_max=5), is_connected=lambda one: one not in gone
+        limits=Limits(items_max=6, subscription_items_max=5),
+        is_connected=lambda session: session not in disconnected,
     )
     subscriptions = {}
     for name in ("over", "silent", "cut"):
@@ -365,28 +378,28 @@ def test_items_whose_clients_are_gone_give_way_and_others_do_not():
         subscriptions[name] = client.subscribe()
         client.watch(subscriptions[name]), client.watch(subscriptions[name])
     new = Client(plant, "new")
-    mine = new.subscribe()
-    assert refusal(plant.server.check_room, mine) is StatusCode.BadTooManyMonitoredItems
+    new_subscription = new.subscribe()
+    assert refusal(plant.server.check_room, new_subscription) is StatusCode.BadTooManyMonitoredItems
     plant.pass_to(1000)
     Client(plant, "cut").ask()
     plant.pass_to(2000)
-    gone |= {"silent", "cut"}
+    disconnected |= {"silent", "cut"}
     plant.server.session_closed("over", deletes=False)
     left = []
     for _ in range(5):
-        plant.server.check_room(mine)
-        new.watch(mine)
-        left.append([name for name, one in subscriptions.items() if one.items])
+        plant.server.check_room(new_subscription)
+        new.watch(new_subscription)
+        left.append([name for name, subscription in subscriptions.items() if subscription.items])
     assert left == [["silent", "cut"]] * 2 + [["cut"]] * 2 + [[]]
-    gone.add("new")
-    assert refusal(plant.server.check_room, mine) is StatusCode.BadTooManyMonitoredItems, (
+    disconnected.add("new")
+    assert refusal(plant.server.check_room, new_subscription) is StatusCode.BadTooManyMonitoredItems, (
         "it never takes its own"
     )
     assert plant.server.items == 5
 
 
-def test_very_many_items_end_and_report_again_in_turns():
-    """And nothing else is published in between: the client gets all values, then what is new."""
+def test_many_items_are_resent_and_deleted_in_slices():
+    """Nothing else is published in between: the client gets all current values, then the new ones."""
     plant, client, subscription = subscribed(points=5000)
     client.ask(1)
     plant.pass_to(100)
@@ -412,8 +425,8 @@ def test_very_many_items_end_and_report_again_in_turns():
     assert watched.watchers == ()
 
 
-def test_after_a_reload_very_many_items_move_in_turns():
-    """Values go on, also for items that are deleted, changed or new meanwhile."""
+def test_many_items_are_moved_in_slices_after_reload():
+    """Values keep flowing, even if items are deleted, modified or added in the meantime."""
     plant, client, subscription = subscribed(points=1000)
     old, new = (
         plant.source,
@@ -460,20 +473,20 @@ def test_items_that_are_deleted_meanwhile_do_not_come_back():
 
 
 @pytest.mark.long
-def test_ten_thousand_clients_that_vanish_leave_nothing_behind():
+def test_ten_thousand_disconnected_clients_leak_no_memory():
     plant = Plant(*[ValueType.FLOAT] * 5, limits=Limits(subscriptions_max=50))
     plant.read(*[0.0] * 5)
     sizes = []
-    for turn in range(10_000):
-        client = Client(plant, turn)
+    for number in range(10_000):
+        client = Client(plant, number)
         subscription = client.subscribe(1000, lifetime=1000)
         for column in range(5):
             client.watch(subscription, column, size=100)
         client.ask()
-        plant.server.session_closed(turn, deletes=False)
-        if turn % 100 == 0:
-            plant.read(*[float(turn)] * 5)
-        if turn in (1000, 9999):
+        plant.server.session_closed(number, deletes=False)
+        if number % 100 == 0:
+            plant.read(*[float(number)] * 5)
+        if number in (1000, 9999):
             gc.collect()
             sizes.append(len(gc.get_objects()))
     assert len(plant.server) == 50
@@ -487,16 +500,16 @@ def test_ten_thousand_clients_that_vanish_leave_nothing_behind():
     "drivers.opcua.subscriptions.limits.Limits.queued_max",
 )
 def test_the_queues_of_all_clients_share_a_limit():
-    """However much one asks for, hundreds of others have a queue too."""
+    """However large a queue one client requests, hundreds of others still get one."""
     server = Plant(limits=Limits(queue_max=100, queued_max=20_000)).server
-    assert [server.revised_queue(asked) for asked in (0, 1, 50, 1000)] == [1, 1, 50, 100]
-    given = []
-    while len(given) < 1000:
-        given.append(server.revised_queue(1000))
-        server.queued += given[-1]
-    assert (given[0], given[100], given[600]) == (100, 60, 10)
+    assert [server.revised_queue(requested) for requested in (0, 1, 50, 1000)] == [1, 1, 50, 100]
+    granted = []
+    while len(granted) < 1000:
+        granted.append(server.revised_queue(1000))
+        server.queued += granted[-1]
+    assert (granted[0], granted[100], granted[600]) == (100, 60, 10)
     server.queued = 19_999
-    assert [server.revised_queue(asked) for asked in (1, 50)] == [1, 1]
+    assert [server.revised_queue(requested) for requested in (1, 50)] == [1, 1]
     assert server.revised_queue(50, has=5) == 6
 
 
@@ -510,7 +523,7 @@ def test_the_queues_of_all_clients_share_a_limit():
         ((1000.0, 10_000, 3000), (1000, 3600, 1200)),
     ],
 )
-def test_what_cannot_be_had_is_revised(asked, revised):
+def test_out_of_range_subscription_settings_are_revised(asked, revised):
     subscription = Client(Plant()).subscribe(asked[0], lifetime=asked[1], keep_alive=asked[2])
     settings = subscription.settings
     assert (settings.interval_ns / 1e6, settings.lifetime_count, settings.keep_alive_count) == revised

@@ -1,4 +1,4 @@
-"""`gateway import opcua`: a browse becomes a configuration that can be run."""
+"""`gateway import opcua` turns a server's address space into a runnable configuration."""
 
 from __future__ import annotations
 
@@ -24,15 +24,17 @@ from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import WALL_NS
 
 
-def test_types_ranges_and_units_are_those_of_the_server(tmp_path, monkeypatch):
+def test_types_ranges_and_units_are_imported(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    own = CertificateFolder(tmp_path / "opcua-probe").open_identity(APPLICATION_URI, ["localhost"], WALL_NS)
+    identity = CertificateFolder(tmp_path / "opcua-probe").open_identity(
+        APPLICATION_URI, ["localhost"], WALL_NS
+    )
 
     async def scenario():
         plant = PLANT.replace("range: [0, 1000]", "range: [0, 1000], unit: °C")
         async with live_plant(tmp_path, plant) as server:
-            (tmp_path / "pki" / "trusted" / "us.der").write_bytes(own.certificate)
-            high = AlarmState(source="plant/Ramp", condition="high")  # it has variables too
+            (tmp_path / "pki" / "trusted" / "us.der").write_bytes(identity.certificate)
+            high = AlarmState(source="plant/Ramp", condition="high")  # an alarm has variables too
             server.serve_alarms(AlarmList(high, now_ns=lambda: WALL_NS))
             return await draft_of(url_of(server), Login())
 
@@ -50,7 +52,7 @@ def test_types_ranges_and_units_are_those_of_the_server(tmp_path, monkeypatch):
 
 @pytest.mark.long
 @pytest.mark.interop
-def test_a_server_that_takes_three_nodes_in_a_request_is_browsed_too(tmp_path, monkeypatch):
+def test_server_limited_to_three_nodes_per_request_is_browsed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     async def scenario():
@@ -62,10 +64,12 @@ def test_a_server_that_takes_three_nodes_in_a_request_is_browsed_too(tmp_path, m
     assert press.tags["Count"].keys["type"] == "int"
 
 
-def test_a_machine_of_a_type_of_its_own_gets_a_device_map(tmp_path, monkeypatch):
-    """In our own server the template is the type."""
+def test_object_with_custom_type_gets_device_map(tmp_path, monkeypatch):
+    """The gateway's own server exposes a template as an object type."""
     monkeypatch.chdir(tmp_path)
-    own = CertificateFolder(tmp_path / "opcua-probe").open_identity(APPLICATION_URI, ["localhost"], WALL_NS)
+    identity = CertificateFolder(tmp_path / "opcua-probe").open_identity(
+        APPLICATION_URI, ["localhost"], WALL_NS
+    )
     plant, _, _ = PLANT.replace("plant/Ramp", "press-1/Temp").partition("devices:")
     plant += """\
 templates:
@@ -77,11 +81,11 @@ expose: [{link: mes, points: {"press-*/*": {}}}]
 
     async def scenario(*patterns):
         async with live_plant(tmp_path, plant, lambda count: (1.0, 1)) as server:
-            (tmp_path / "pki" / "trusted" / "us.der").write_bytes(own.certificate)
-            return [await draft_of(url_of(server), Login(), PathGlob(one)) for one in patterns]
+            (tmp_path / "pki" / "trusted" / "us.der").write_bytes(identity.certificate)
+            return [await draft_of(url_of(server), Login(), PathGlob(pattern)) for pattern in patterns]
 
     draft, hot, none = asyncio.run(scenario("/**", "/*/press-?/Temp", "/press-1/**"))
-    assert {name: one.keys for name, one in draft.devices.items()} == {
+    assert {name: device.keys for name, device in draft.devices.items()} == {
         "press-1": {"link": "server", "root": "nsu=urn:edge-gateway:g1;s=press-1", "use": "press"}
     }
     (template,) = draft.templates.values()
@@ -101,12 +105,12 @@ def variable(path):
     return Variable(NodeId(1, path), names, {})
 
 
-def test_siblings_alike_are_machines_though_their_type_says_nothing():
+def test_similar_siblings_of_generic_type_are_recognised_as_machines():
     paths = [f"Hall/pump-{n}/{tag}" for n in (1, 2) for tag in ("Speed", "Flow/Value")] + ["Hall/Light"]
     folders = ["Hall", *(f"Hall/pump-{n}{more}" for n in (1, 2) for more in ("", "/Flow"))]
     objects = {tuple(path.split("/")): Branch(NodeId(1, path), NodeId(0, 58)) for path in folders}
     machines, others = machines_of(Browsed([*map(variable, paths)], objects), {})
-    assert [(one.names, one.type, len(one.variables)) for one in machines] == [
+    assert [(candidate.names, candidate.type, len(candidate.variables)) for candidate in machines] == [
         (("Hall", "pump-1"), "pump", 2),
         (("Hall", "pump-2"), "pump", 2),
     ]
@@ -129,8 +133,8 @@ def test_paths_with_wildcards(glob, fitting, others):
     pattern = PathGlob(glob)
     assert [path for path in (*fitting, *others) if pattern.fits(names(path))] == fitting
     for path in fitting:
-        whole = names(path)
-        assert all(pattern.leads_on(whole[:length]) for length in range(len(whole)))
+        parts = names(path)
+        assert all(pattern.leads_on(parts[:length]) for length in range(len(parts)))
     assert not PathGlob("/a/b").leads_on(["b"])
 
 
@@ -165,5 +169,5 @@ def test_an_abstract_type_is_not_taken_from_the_current_value_silently(tmp_path,
     tags = {name: (tag.keys.get("type"), tag.guessed) for name, tag in draft.devices["Press"].tags.items()}
     assert tags == {"AsNumber": (None, ()), "AsAnything": ("int", ("type",)), "AsInteger": ("int", ())}
     assert [remark.text.partition(": the")[0] for remark in draft.remarks] == [
-        "Press/AsAnything: guessed the type"
+        "Press/AsAnything: type guessed"
     ]

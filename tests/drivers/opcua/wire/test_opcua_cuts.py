@@ -1,4 +1,4 @@
-"""Subscriptions of a whole server whose clients lose their connections, come back, or vanish."""
+"""Subscriptions on a complete server whose clients disconnect, reconnect or never return."""
 
 import gc
 import resource
@@ -13,23 +13,23 @@ from tests.drivers.opcua.subscription_rig import Plant, publish
 PAGE_BYTES = resource.getpagesize()
 
 
-def values(answers):
+def values(responses):
     return [
-        one.value.value.value
-        for answer in answers
-        for part in answer.notification_message.notification_data
-        for one in part.monitored_items
+        item.value.value.value
+        for response in responses
+        for part in response.notification_message.notification_data
+        for item in part.monitored_items
     ]
 
 
 @pytest.fixture
 def plant(tmp_path):
-    found = Plant(tmp_path)
-    found.read(0.0)
-    return found
+    new_plant = Plant(tmp_path)
+    new_plant.read(0.0)
+    return new_plant
 
 
-def test_a_session_on_another_connection_gets_all_it_missed_in_order(plant):
+def test_resumed_session_gets_missed_values_in_order(plant):
     client = plant.subscriber()
     publish(client, 3)
     plant.pass_time(1)
@@ -39,22 +39,22 @@ def test_a_session_on_another_connection_gets_all_it_missed_in_order(plant):
         plant.read(value)
         plant.pass_time(1)
     client = plant.again(client)
-    answers = publish(client, 2)  # the first message is one that nobody was there to take
-    assert values(answers) == [1.0, 2.0, 3.0]
-    assert [one.notification_message.sequence_number for one in answers] == [2, 3]
+    responses = publish(client, 2)  # the first message could not be delivered earlier
+    assert values(responses) == [1.0, 2.0, 3.0]
+    assert [response.notification_message.sequence_number for response in responses] == [2, 3]
 
 
-def test_another_session_of_the_same_user_needs_more_than_no_name(plant):
-    """Without security nobody can tell whose subscription it is."""
+def test_anonymous_transfer_without_security_is_denied(plant):
+    """Without security, the server cannot identify the owner of a subscription."""
     plant.subscriber()
     other = plant.connect()
     other.log_in()
     (subscription,) = plant.server._point_services.subscribing.subscriptions._all
-    answer = other.ask(structures.TransferSubscriptionsRequest(subscription_ids=[subscription]))
-    assert answer.results[0].status_code == StatusCode.BadUserAccessDenied
+    response = other.ask(structures.TransferSubscriptionsRequest(subscription_ids=[subscription]))
+    assert response.results[0].status_code == StatusCode.BadUserAccessDenied
 
 
-def test_clients_that_vanish_leave_nothing_behind(plant):
+def test_disconnected_clients_are_cleaned_up(plant):
     subscriptions = plant.server._point_services.subscribing.subscriptions
     for _ in range(200):
         client = plant.subscriber(lifetime=30)
@@ -70,9 +70,9 @@ def test_clients_that_vanish_leave_nothing_behind(plant):
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_ten_thousand_clients_that_vanish_leave_the_memory_as_it_was(plant):
+def test_ten_thousand_disconnected_clients_leak_no_memory(plant):
     def vanish(count):
-        """MB of this process afterwards."""
+        """Connect and drop `count` clients, and return the resident memory in MB."""
         for _ in range(count):
             client = plant.subscriber(lifetime=30)
             publish(client, 2)

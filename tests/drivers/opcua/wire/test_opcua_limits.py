@@ -1,4 +1,4 @@
-"""The limits that a server tells its clients are those that it keeps."""
+"""The server enforces the limits that it advertises."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.drivers.opcua.served import ServedSite
 from tests.drivers.opcua.subscription_rig import Client
 
 RAW = structures.ReadRawModifiedDetails(start_time=1, end_time=2)
-REQUESTS = {  # by the variable in OperationLimits
+REQUESTS = {  # keyed by the node ID of the variable in OperationLimits
     11705: lambda count: structures.ReadRequest(nodes_to_read=[structures.ReadValueId()] * count),
     11707: lambda count: structures.WriteRequest(nodes_to_write=[structures.WriteValue()] * count),
     11709: lambda count: structures.CallRequest(methods_to_call=[structures.CallMethodRequest()] * count),
@@ -31,8 +31,8 @@ def site(tmp_path_factory):
 
 
 def told(site, number):
-    (found,) = site.read(NodeId(0, number))
-    return found.value.value
+    (result,) = site.read(NodeId(0, number))
+    return result.value.value
 
 
 @pytest.mark.parametrize("number", REQUESTS)
@@ -43,14 +43,14 @@ def told(site, number):
     "drivers.opcua.methods.calling.METHODS_MAX",
     "drivers.opcua.history.history_reading.NODES_MAX",
 )
-def test_a_request_may_be_as_long_as_it_says_and_no_longer(site, number):
+def test_advertised_operation_limits_are_enforced(site, number):
     most, make = told(site, number), REQUESTS[number]
     assert most > 0
     assert not isinstance(site.ask(make(most)), int)
     assert site.ask(make(most + 1)) == StatusCode.BadTooManyOperations
 
 
-def test_so_with_items_and_subscriptions(site):
+def test_advertised_item_and_subscription_limits_are_enforced(site):
     client = Client(site)
     subscription = client.subscribe().subscription_id
     most = told(site, 11714)

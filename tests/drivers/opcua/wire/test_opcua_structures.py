@@ -1,4 +1,4 @@
-"""The codec: octets of the standard and of strangers, and everything that it writes it also reads."""
+"""The binary codec: examples from the standard, untrusted input, and round trips."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ SCALARS = [
 
 
 def through(variant: Variant) -> Variant:
-    """Written in a message, and read again."""
+    """Encode `variant` in a message and decode it again."""
     message = structures.LiteralOperand(value=variant)
     read = structures.decode(structures.encode(message))
     assert isinstance(read, structures.LiteralOperand)
@@ -80,13 +80,13 @@ def variant_octets(variant: Variant) -> str:
         ((BuiltInType.INT16, [[1, 2], 3][1:]), "84 01 00 00 00 03 00"),
     ],
 )
-def test_values_are_the_octets_of_the_standard(variant, octets):
+def test_encoding_matches_examples_in_standard(variant, octets):
     assert variant_octets(Variant(*variant)) == octets
     assert through(Variant(*variant)) == Variant(*variant)
 
 
 @pytest.mark.parametrize(("kind", "value"), SCALARS)
-def test_every_type_comes_back_alone_in_arrays_and_with_dimensions(kind, value):
+def test_every_type_round_trips_as_scalar_array_and_matrix(kind, value):
     for variant in (
         Variant(kind, value),
         Variant(kind, [value, value]),
@@ -96,20 +96,20 @@ def test_every_type_comes_back_alone_in_arrays_and_with_dimensions(kind, value):
         assert through(variant) == variant
 
 
-def test_arrays_of_values_come_back():
+def test_arrays_of_variants_and_data_values_round_trip():
     inner = Variant(BuiltInType.DOUBLE, 2.5)
     value = DataValue(inner, 0x40000000, TIME_NS, TIME_NS)
     for kind, values in ((BuiltInType.VARIANT, [inner]), (BuiltInType.DATA_VALUE, [value, DataValue(None)])):
         assert through(Variant(kind, values)) == Variant(kind, values)
 
 
-def test_every_structure_of_the_standard_comes_back():
+def test_every_standard_structure_round_trips():
     for name in names_by_encoding().values():
         empty = getattr(structures, name)()
         assert structures.decode(structures.encode(empty)) == empty
 
 
-def test_structures_within_structures_come_back():
+def test_nested_structures_round_trip():
     diagnostic = DiagnosticInfo(1, None, 3, 4, "more", 0x80000000, DiagnosticInfo(additional_info="inner"))
     request = structures.CreateMonitoredItemsRequest(
         request_header=structures.RequestHeader(request_handle=7, timestamp=TIME_NS),
@@ -127,14 +127,14 @@ def test_structures_within_structures_come_back():
     assert structures.decode(structures.encode(response)) == response
 
 
-def test_values_that_were_encoded_before_are_sent_as_they_are():
+def test_pre_encoded_array_is_sent_unchanged():
     items = [structures.MonitoredItemNotification(client_handle=handle) for handle in (1, 2)]
     encoded = EncodedArray(2, b"".join(bytes((handle, 0, 0, 0, 0)) for handle in (1, 2)))
-    one, other = (structures.DataChangeNotification(monitored_items=each) for each in (items, encoded))
-    assert structures.encode(one) == structures.encode(other)
+    first, other = (structures.DataChangeNotification(monitored_items=array) for array in (items, encoded))
+    assert structures.encode(first) == structures.encode(other)
 
 
-def test_a_structure_in_a_variant_is_opened_when_asked():
+def test_structure_in_variant_is_decoded_on_demand():
     value = through(Variant(BuiltInType.EXTENSION_OBJECT, structures.Range(low=1, high=2))).value
     assert structures.decode_extension(value) == structures.Range(low=1, high=2)
     unknown = ExtensionObject(NodeId(3, 5001), b"abc")
@@ -142,39 +142,39 @@ def test_a_structure_in_a_variant_is_opened_when_asked():
 
 
 def nested(levels: int) -> bytes:
-    """Variants within arrays of Variants."""
+    """Return an encoded operand with `levels` nested arrays of Variants."""
     return structures.encode(structures.LiteralOperand())[:-1] + b"\x98\1\0\0\0" * levels + b"\1\1"
 
 
 @reaches("drivers.opcua.wire.binary.DEPTH_MAX")
-def test_values_within_values_have_an_end():
+def test_nesting_depth_is_limited():
     structures.decode(nested(DEPTH_MAX - 1))
     for levels in (DEPTH_MAX + 2, 100_000):
-        with pytest.raises(RemoteProtocolError, match="within each other"):
+        with pytest.raises(RemoteProtocolError, match="values nested more than"):
             structures.decode(nested(levels))
 
 
 @pytest.mark.parametrize(
     ("octets", "fault"),
     [
-        ("8c ff ff ff 7f", "array of 2147483647 in 0 octets"),
-        ("0c 05 00 00 00 41", "5 octets announced, 1 there"),
-        ("18 01 01", "a Variant that is a Variant"),
-        ("41 01", "dimensions without an array"),
-        ("c1 02 00 00 00 01 01 01 00 00 00 03 00 00 00", "2 values in an array of"),
-        ("80 01 00 00 00", "an array of nothing"),
-        ("11 06 00 00", "NodeId of type 0x6"),
+        ("8c ff ff ff 7f", "array of 2147483647 elements, but only 0 bytes remain"),
+        ("0c 05 00 00 00 41", "declared length is 5 bytes, but only 1 remain"),
+        ("18 01 01", "Variant directly contains a Variant"),
+        ("41 01", "Variant has dimensions but is not an array"),
+        ("c1 02 00 00 00 01 01 01 00 00 00 03 00 00 00", "array of 2 values does not match its dimensions"),
+        ("80 01 00 00 00", "array of type Null"),
+        ("11 06 00 00", "unknown NodeId encoding 0x6"),
         ("01 01 01", "has 7 octets, 6 expected"),
         ("0b 00", "unpack_from"),
         ("0e 00", "16-char"),
     ],
 )
-def test_broken_values_say_what_is_wrong(octets, fault):
+def test_malformed_value_error_names_the_problem(octets, fault):
     start = structures.encode(structures.LiteralOperand())[:-1]
     with pytest.raises(RemoteProtocolError, match=fault):
         structures.decode(start + bytes.fromhex(octets))
 
 
-def test_what_does_not_fit_is_a_fault_of_the_caller():
+def test_unencodable_value_raises_local_protocol_error():
     with pytest.raises(LocalProtocolError, match="RequestHeader cannot be encoded"):
         structures.encode(structures.RequestHeader(request_handle=-1))

@@ -1,4 +1,4 @@
-"""What `gateway probe rtos` shows of a board with the agent, and changes there. The board is simulated."""
+"""`gateway probe rtos` reads and changes a simulated board that runs the agent."""
 
 import pytest
 from click.testing import CliRunner
@@ -21,33 +21,33 @@ SHOWN = {
     "timers": "control 10",
     "jobs": "control 10 8",
     "locks": "bus",
-    "points": "setpoint 60.0 °C can be written",
+    "points": "setpoint 60.0 °C writable",
     "log": "started",
 }
 
 
 def said(lines):
-    """Without what only fills columns."""
+    """Join `lines` and collapse their column padding."""
     return "\n".join(" ".join(line.split()) for line in lines)
 
 
-def test_all_that_the_agent_knows_is_shown():
+def test_all_agent_listings_are_shown():
     async def work(_board, agent):
         for action, expected in SHOWN.items():
-            ask, _, _ = AGENT_ACTIONS[action]
-            assert expected in said(await ask(agent, ())), action
+            run_action, _, _ = AGENT_ACTIONS[action]
+            assert expected in said(await run_action(agent, ())), action
 
     asked(work)
 
 
-def test_what_happened_is_told_with_names_and_ms():
+def test_events_are_shown_with_names_and_durations():
     board = simulated()
     board.set_fault("overrun", is_there=True)
     board.advance(1_000_000)
 
     async def work(_board, agent):
-        ask, _, _ = AGENT_ACTIONS["events"]
-        assert "deadline missed control, after " in said(await ask(agent, ()))
+        run_action, _, _ = AGENT_ACTIONS["events"]
+        assert "deadline missed control, after " in said(await run_action(agent, ()))
 
     asked(work, board)
 
@@ -59,14 +59,14 @@ def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
 
     def states():
         (radio,) = [task for task in board.kernel.tasks if task.plan.name == "radio"]
-        (flow,) = [one for one in board.kernel.interrupts if one.plan.name == "flow"]
+        (flow,) = [interrupt for interrupt in board.kernel.interrupts if interrupt.plan.name == "flow"]
         return radio.state == "suspended", radio.priority, flow.is_masked
 
     async def work(_board, agent):
-        async def do(action, *words):
-            ask, numbers, _ = AGENT_ACTIONS[action]
-            assert len(words) in numbers
-            return said(await ask(agent, words))
+        async def do(action, *args):
+            run_action, numbers, _ = AGENT_ACTIONS[action]
+            assert len(args) in numbers
+            return said(await run_action(agent, args))
 
         assert states() == (False, 3, False)
         await do("suspend", "radio", "5s")
@@ -77,10 +77,10 @@ def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
         await do("unmask", "flow")
         assert states() == (False, 1, False)
         runs = board.kernel.jobs[1].runs
-        assert await do("start", "flush") == "flush is started"
+        assert await do("start", "flush") == "flush started"
         await do("write", "setpoint", "61")
         assert "setpoint 61.0 °C" in await do("points")
-        assert "11 bytes are in the buffer 1" in await do("buffer", str(recipe))
+        assert "11 bytes stored in buffer 1" in await do("buffer", str(recipe))
         assert await agent.read_buffer(1) == b"setpoint 70"
         board.advance(board.kernel.now_us + 5_000_000)
         assert board.kernel.jobs[1].runs == runs + 1
@@ -90,30 +90,30 @@ def test_tasks_interrupts_jobs_and_values_are_changed(tmp_path):
     asked(work, board)
 
 
-def test_a_board_that_anybody_can_change_is_named():
-    async def look(board, _agent):
-        is_open = "whoever reaches this board can change it" in said(await actions.info(board))
+def test_info_warns_about_board_without_key():
+    async def check(board, _agent):
+        is_open = "anyone who can reach this board can change it" in said(await actions.info(board))
         assert is_open is (key is None)
 
     for key in (None, bytes(32)):
-        asked(look, SimulatedBoard(random_bytes=bytes, key=key), key=key)
+        asked(check, SimulatedBoard(random_bytes=bytes, key=key), key=key)
 
 
-def test_a_board_with_a_key_is_open_for_one_question_only():
+def test_board_with_key_is_unlocked_for_one_action_only():
     key = bytes(32)
 
-    async def look(board, _agent):
-        assert "images shut: only for those who have the board's key" in said(await selftest(board))
+    async def check(board, _agent):
+        assert "images locked: requires the board's key" in said(await selftest(board))
         opened = {"group": GROUP, "key": key, "is_reset": False}
         assert "images works: 1" in said(await ask_guarded(selftest, board, **opened))
         with pytest.raises(GatewayError, match="access denied"):
             await actions.reset(board)
 
-    asked(look, SimulatedBoard(random_bytes=bytes, key=key), key=key)
+    asked(check, SimulatedBoard(random_bytes=bytes, key=key), key=key)
 
 
-def test_an_update_by_hand_needs_an_image_that_its_maker_signed(tmp_path):
-    """Nothing is sent: the answer to whether it is meant is missing, or the image is refused before."""
+def test_manual_update_requires_signed_image(tmp_path):
+    """Nothing is sent: either the confirmation is missing or the image is rejected first."""
     image, key, other = (tmp_path / name for name in ("new.bin", "maker.pem", "other.pem"))
     data, public = made("ed25519")
     image.write_bytes(data)
@@ -124,19 +124,19 @@ def test_an_update_by_hand_needs_an_image_that_its_maker_signed(tmp_path):
         return CliRunner().invoke(probe, ["--host", "127.0.0.1", *options, "update", str(image)])
 
     assert "expected --image-key FILE" in update().output
-    assert "not signed with the key" in update("--image-key", str(other)).output
-    assert "--yes if it is meant" in update("--image-key", str(key)).output
+    assert "not signed with the configured key" in update("--image-key", str(other)).output
+    assert "pass --yes to confirm" in update("--image-key", str(key)).output
 
     site = tmp_path / "site"
     site.mkdir()
     (site / "maker.pem").write_bytes(public)
-    for model, words in (
-        ("boiler", "--yes if it is meant"),
+    for model, expected in (
+        ("boiler", "pass --yes to confirm"),
         ("mixer", "not for the board mixer"),
-        ("boiler, when: not running", "may only start anew while `not running`"),
+        ("boiler, when: not running", "may restart only while `not running`"),
     ):
         (site / "gateway.yaml").write_text(SITE.format(model=model))
-        assert words in CliRunner().invoke(probe, [str(site), "board", "update", str(image)]).output
+        assert expected in CliRunner().invoke(probe, [str(site), "board", "update", str(image)]).output
 
 
 SITE = """

@@ -1,4 +1,4 @@
-"""The simulated board that a configuration describes has everything that its tags name."""
+"""A board simulated from a configuration has everything that the tags refer to."""
 
 import asyncio
 
@@ -45,40 +45,42 @@ def site(tmp_path):
     return tmp_path
 
 
-def test_each_tag_has_a_value_that_is_never_good(site):
-    found = load(site, kinds())
-    parts = compile_link(found.links["board"], found.devices_of("board"), found.scans)
+def test_each_tag_has_substituted_value(site):
+    config = load(site, kinds())
+    parts = compile_link(config.links["board"], config.devices_of("board"), config.scans)
     ((_, addresses),) = parts.addresses.items()
 
     async def main():
         substitute = Substitute(parts, LoopClock())
-        keeper = asyncio.create_task(substitute.keep())
-        await substitute.read(addresses)  # a load is a difference
+        task = asyncio.create_task(substitute.keep())
+        await substitute.read(addresses)  # a load needs two samples
         await asyncio.sleep(5)
         figures = dict(zip(map(str, addresses), await substitute.read(addresses), strict=True))
-        keeper.cancel()
-        await asyncio.wait([keeper])
+        task.cancel()
+        await asyncio.wait([task])
         return figures
 
     figures = run(main())
-    assert {name: one for name, one in figures.items() if one.quality != q.UNCERTAIN | q.SUBSTITUTED} == {}
+    assert {
+        name: figure for name, figure in figures.items() if figure.quality != q.UNCERTAIN | q.SUBSTITUTED
+    } == {}
     assert 0 <= figures["point:temperature"].value <= 100
     assert figures["job:control.can_be_late"].value is False
     assert 0 < figures["job:control.worst"].value < 8
     assert figures["interrupt:timer.count"].value > 100
 
 
-def test_it_is_simulated_by_hand_too(site, capsys):
+def test_interactive_simulation_commands(site, capsys):
     board = make_board(site, None, None)
     assert "control" in {task.plan.name for task in board.kernel.tasks}
     with pytest.raises(ConfigError, match="--link: found 'other', expected board"):
         make_board(site, "other", None)
     for line in ("fault hang", "fault none", "clear", "dance"):
         execute(line, board, lambda: None)
-    said = capsys.readouterr().out.splitlines()
-    assert said[0].startswith("hang: the most urgent job never ends")
-    assert said[1:] == [
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[0].startswith("hang: the highest-priority job hangs")
+    assert lines[1:] == [
         "found 'fault none', expected fault overrun, inversion, hang, silent",
-        "all faults are gone",
+        "all faults cleared",
         "found 'dance', expected fault NAME · clear · quit",
     ]
