@@ -1,4 +1,4 @@
-"""Simulated values: within what registers hold, the same for the same seed, written ones stay."""
+"""Simulated values fit their registers, are deterministic for a seed, and persist once written."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def made(tags: str, *, time: Time, seed: int = 1, more: str = "", fills: bool = 
 
 @cache
 def reader(tags: str, name: str) -> tuple[Table, Field, Decoder]:
-    """Where a tag is, and our own decoder of it."""
+    """Return the table, field and decoder of a tag."""
     devices = devices_of(f"devices:\n  d: {{host: 10.0.0.1, unit: 5, tags: {{{tags}}}}}\n")
     model = devices[0].tags[name].model
     assert isinstance(model, ModbusTag)
@@ -46,7 +46,7 @@ def reader(tags: str, name: str) -> tuple[Table, Field, Decoder]:
 
 
 def shown(units: Units, tags: str, name: str) -> object:
-    """A tag as our own decoder reads it."""
+    """Read a tag with the gateway's decoder."""
     table, field, decode = reader(tags, name)
     data = units.read_registers(5, table, field.first, field.extent)
     assert isinstance(data, bytes), data
@@ -56,7 +56,7 @@ def shown(units: Units, tags: str, name: str) -> object:
 @pytest.mark.long
 @pytest.mark.parametrize("kind", NUMBERS)
 @pytest.mark.parametrize("more", ["", ", scale: 0.1", ", range: [3, 7]", ", unit: kWh", ", unit: V"])
-def test_numbers_of_every_type_move_within_what_fits(kind: str, more: str) -> None:
+def test_numbers_of_every_type_vary_within_their_range(kind: str, more: str) -> None:
     time = Time()
     tags = f'v: {{at: "hr:0", type: {kind}{more}}}'
     units = made(tags, time=time)
@@ -69,7 +69,8 @@ def test_numbers_of_every_type_move_within_what_fits(kind: str, more: str) -> No
     if "range" in more:
         assert all(3 <= value <= 7 for value in values)  # type: ignore[operator]  # numbers
     if "kWh" in more and kind not in {"int8", "uint8", "float16"} and "8" not in kind:
-        falls = sum(after < before for before, after in pairwise(values))  # type: ignore[operator]  # as above
+        # as above
+        falls = sum(after < before for before, after in pairwise(values))  # type: ignore[operator]
         assert falls <= 2, "a counter grows, and wraps seldom"
 
 
@@ -94,8 +95,8 @@ def test_texts_times_states_and_flags() -> None:
     assert shown(units, tags, "y") == "2023-11-14T22:18:19"
 
 
-def test_a_scale_factor_in_the_device_fits_its_values() -> None:
-    """SunSpec: the value means nothing without the register beside it."""
+def test_simulated_scale_factor_matches_its_values() -> None:
+    """In SunSpec, a value is meaningless without its scale factor register."""
     time = Time()
     tags = 'v: {at: "hr:0", type: int16, unit: W, scale: {power: "hr:3"}}, f: {at: "hr:3", type: int16}'
     units = made(tags, time=time)
@@ -107,7 +108,7 @@ def test_a_scale_factor_in_the_device_fits_its_values() -> None:
     assert 300 <= shown(made(alone, time=time), alone, "v") <= 3700  # type: ignore[operator]  # as above
 
 
-def test_the_watched_counter_never_stands_still() -> None:
+def test_watched_counter_never_stops() -> None:
     time = Time()
     tags = 'c: {at: "hr:0", type: uint16}'
     units = made(tags, time=time, more=", watch: {tag: c, within: 1s}")
@@ -118,23 +119,23 @@ def test_the_watched_counter_never_stands_still() -> None:
     assert all(after != before for before, after in pairwise(values))
 
 
-def test_the_same_seed_shows_the_same_and_another_does_not() -> None:
+def test_values_are_determined_by_the_seed() -> None:
     time = Time()
     tags = ", ".join(f'v{n}: {{at: "hr:{2 * n}", type: float32}}' for n in range(20))
 
     def story(seed: int) -> list[object]:
         units = made(tags, time=time, seed=seed)
-        found: list[object] = []
+        samples: list[object] = []
         for second in (0, 3, 60):
             time.now = float(second)
-            found.append(units.read_registers(5, T, 0, 40))
-        return found
+            samples.append(units.read_registers(5, T, 0, 40))
+        return samples
 
     assert story(1) == story(1)
     assert story(1) != story(2)
 
 
-def test_what_is_written_stays_and_what_is_not_writable_is_refused() -> None:
+def test_writes_persist_and_read_only_addresses_are_rejected() -> None:
     time = Time()
     tags = """sp: {at: "hr:0", type: float32, write: {min: 0, max: 100}}, r: {at: "hr:2", type: uint16},
       c: {at: "co:1", write: {}}"""
@@ -158,7 +159,7 @@ def test_what_is_written_stays_and_what_is_not_writable_is_refused() -> None:
     assert shown(units, tags, "r") != 777
 
 
-def test_holes_are_refused_unless_they_are_to_be_filled() -> None:
+def test_holes_are_rejected_unless_filled() -> None:
     tags = 'a: {at: "hr:0", type: uint16}, b: {at: "hr:9", type: uint16}'
     assert made(tags, time=Time()).read_registers(5, T, 0, 10) is ExceptionCode.ILLEGAL_DATA_ADDRESS
     data = made(tags, time=Time(), fills=True).read_registers(5, T, 0, 10)
@@ -166,10 +167,10 @@ def test_holes_are_refused_unless_they_are_to_be_filled() -> None:
     assert data[2:18] == bytes(16)
 
 
-def test_two_devices_with_one_unit_are_refused() -> None:
-    one = "{host: '10.0.0.%d', unit: 1, tags: {a: {at: 'hr:0', type: uint16}}}"
-    devices = devices_of(f"devices:\n  p: {one % 1}\n  q: {one % 2}\n")
-    with pytest.raises(ConfigError, match="found unit 1 as p and as q, expected one device for each"):
+def test_two_devices_with_one_unit_are_rejected() -> None:
+    template = "{host: '10.0.0.%d', unit: 1, tags: {a: {at: 'hr:0', type: uint16}}}"
+    devices = devices_of(f"devices:\n  p: {template % 1}\n  q: {template % 2}\n")
+    with pytest.raises(ConfigError, match="found unit 1 as p and as q, expected one device per unit"):
         make_units(devices, seed=0, start_ns=0, second=lambda: 0.0)
 
 
@@ -180,28 +181,30 @@ def test_two_devices_with_one_unit_are_refused() -> None:
     ),
     data=st.data(),
 )
-def test_any_reads_and_writes_keep_what_was_written(
+def test_written_values_survive_any_reads_and_writes(
     operations: list[tuple[bool, int, bytes]], data: st.DataObject
 ) -> None:
-    """Against the plainest model there is: what was written last is there, all or nothing."""
+    """Compare with a simple model: the last write wins, and each write is atomic."""
     time = Time()
     tags = ", ".join(f'w{n}: {{at: "hr:{3 * n}", type: uint32, write: {{}}}}' for n in range(20))
     units = made(tags, time=time)
     model: dict[int, int] = {}
-    mapped = {3 * n + word for n in range(20) for word in (0, 1)}
+    mapped = {3 * n + offset for n in range(20) for offset in (0, 1)}
     for is_write, start, payload in operations:
         payload = payload[: len(payload) // 2 * 2]
         count = len(payload) // 2
         span = range(start, start + count)
         if is_write:
-            refusal = units.write_registers(5, start, payload)
-            assert (refusal is None) == (set(span) <= mapped)
-            if refusal is None:
+            exception = units.write_registers(5, start, payload)
+            assert (exception is None) == (set(span) <= mapped)
+            if exception is None:
                 model.update(zip(span, struct.unpack(f">{count}H", payload), strict=True))
         else:
             time.now += 1
-            found = units.read_registers(5, T, start, count)
-            assert isinstance(found, bytes) == (set(span) <= mapped)
-            if isinstance(found, bytes):
-                words = struct.unpack(f">{count}H", found)
-                assert all(model.get(at, word) == word for at, word in zip(span, words, strict=True))
+            response = units.read_registers(5, T, start, count)
+            assert isinstance(response, bytes) == (set(span) <= mapped)
+            if isinstance(response, bytes):
+                registers = struct.unpack(f">{count}H", response)
+                assert all(
+                    model.get(at, register) == register for at, register in zip(span, registers, strict=True)
+                )

@@ -1,4 +1,4 @@
-"""float32 values are shown with the digits the device meant, and no others."""
+"""float32 values are shown as their shortest decimal, without spurious digits."""
 
 from __future__ import annotations
 
@@ -14,18 +14,20 @@ from gateway.core.single import shortest_floats, shortest_singles
 SINGLES = st.floats(width=32, allow_nan=False, allow_infinity=False)
 
 
-def test_false_digits_are_gone() -> None:
+def test_spurious_digits_are_removed() -> None:
     assert shortest_singles([231.32960510253906, 0.10000000149011612, 100.0]) == [231.3296, 0.1, 100.0]
 
 
-def test_those_of_calculations_are_gone_too_and_what_is_no_float_stays() -> None:
-    found = shortest_floats([56.78900146484375, 12.299999999999999, 1234567.89, None, "x", True, 3, 1e300])
-    assert found == [56.789, 12.3, 1234567.89, None, "x", True, 3, 1e300]
+def test_rounding_noise_is_removed_and_non_floats_are_unchanged() -> None:
+    shortened = shortest_floats(
+        [56.78900146484375, 12.299999999999999, 1234567.89, None, "x", True, 3, 1e300]
+    )
+    assert shortened == [56.789, 12.3, 1234567.89, None, "x", True, 3, 1e300]
     assert str(shortest_floats([float("nan"), float("-inf")])) == "[nan, -inf]"
 
 
 @given(st.lists(SINGLES, max_size=20))
-def test_the_value_is_still_the_same_float32_and_no_shorter_decimal_is(values: list[float]) -> None:
+def test_result_is_the_shortest_decimal_for_the_same_float32(values: list[float]) -> None:
     for value, short in zip(values, shortest_singles(values), strict=True):
         assert struct.pack("<f", short) == struct.pack("<f", value)
         digits = len(Decimal(repr(short)).normalize().as_tuple().digits)
@@ -34,7 +36,7 @@ def test_the_value_is_still_the_same_float32_and_no_shorter_decimal_is(values: l
             assert abs(fewer) > 3.4e38 or struct.pack("<f", fewer) != struct.pack("<f", value)
 
 
-def test_only_what_changed_is_worked_on_and_a_lost_value_leaves_nothing_behind() -> None:
+def test_shortening_handles_changed_and_lost_values() -> None:
     def decode(data: bytes) -> tuple[tuple[float | None, ...], int]:
         return tuple(None if v != v else v for v in struct.unpack("<2f", data)), 0
 

@@ -1,4 +1,4 @@
-"""What a link's configuration becomes: its cost on a line, broadcasts, certificates, and what is refused."""
+"""Link configuration: serial line cost, broadcasts, certificates and invalid settings."""
 
 from __future__ import annotations
 
@@ -62,8 +62,8 @@ def driven(site: str, script: Callable[[ModbusDriver, Last], Awaitable[None]]) -
 # Costs
 
 
-def test_plan_knows_how_long_frames_keep_a_line_busy(tmp_path: Path) -> None:
-    """One register a second at 9600-8E1: 8 + 7 characters of 11 bits, and 3.5 before each frame."""
+def test_plan_computes_frame_time_on_a_serial_line(tmp_path: Path) -> None:
+    """One register per second at 9600-8E1: 8 + 7 characters of 11 bits, and 3.5 before each frame."""
     link = (
         "links: {plc: {driver: modbus, transport: rtu, port: /dev/no-such-port, serial: 9600-8E1, gap: 10ms}}"
     )
@@ -76,10 +76,11 @@ def test_plan_knows_how_long_frames_keep_a_line_busy(tmp_path: Path) -> None:
     assert cost.utilisation == pytest.approx(22 * 11 / 9600 + 0.005 + 0.010, rel=1e-5)
 
 
-def test_ascii_frames_are_twice_as_long_and_a_network_has_no_time_of_its_own(tmp_path: Path) -> None:
+def test_ascii_frames_are_twice_as_long_and_tcp_has_no_wire_time(tmp_path: Path) -> None:
     link = "links: {plc: {driver: modbus, transport: ascii, port: /dev/no-such-port, serial: 9600-7E1}}"
     (cost,) = link_costs(compile_site(site_of(tmp_path, link + ONE % (1, WORD))), answer_ns=0)
-    # A colon, two characters each for address, PDU and LRC, CR and LF: 17 asked, 15 answered.
+    # A colon, two characters per byte of address, PDU and LRC, CR and LF: 17 in the request, 15 in the
+    # response.
     assert cost.classes[0].bytes == 32
     assert cost.classes[0].wire_ns == pytest.approx(32 * 10 / 9600 * 1e9, rel=1e-5)
     link = "links: {plc: {driver: modbus, transport: rtu_over_tcp, host: 10.0.0.1}}"
@@ -93,10 +94,12 @@ LINE = "links: {plc: {driver: modbus, transport: rtu, port: %s, serial: 115200-8
 
 
 def problems_of(device: str) -> list[str]:
-    return [str(one) for one in parts_of(LINE % "/dev/no-such-port" + "\ndevices: " + device).problems]
+    return [
+        str(problem) for problem in parts_of(LINE % "/dev/no-such-port" + "\ndevices: " + device).problems
+    ]
 
 
-def test_a_write_to_unit_0_of_a_line_goes_to_all_and_nothing_is_read_from_it(port: Port) -> None:
+def test_write_to_unit_0_is_broadcast_and_unit_0_is_never_read(port: Port) -> None:
     tag = 'w: {at: "hr:16", type: uint16, write: {}}'
 
     async def script(driver: ModbusDriver, last: Last) -> None:
@@ -105,31 +108,31 @@ def test_a_write_to_unit_0_of_a_line_goes_to_all_and_nothing_is_read_from_it(por
         result = await command(driver, "w", 7)
         assert (result.outcome.value, result.reason) == (
             "unknown",
-            "sent to all slaves, and none of them confirms it",
+            "sent as a broadcast, which no device confirms",
         )
 
     driven(LINE % port.path + ONE % (0, tag), script)
     assert port.heard() == rtu.encode(0, bytes.fromhex("06 0010 0007"))
 
 
-def test_a_tag_of_unit_0_that_would_be_read_is_refused() -> None:
+def test_tag_on_unit_0_that_needs_a_read_is_rejected() -> None:
     device = '{all: {link: plc, unit: 0, tags: {w: {at: "hr:1", type: uint16}}}}'
-    (said,) = problems_of(device)
-    assert "a tag of unit 0, which is all slaves of the line and answers nothing" in said
+    (message,) = problems_of(device)
+    assert "a tag on unit 0, the broadcast address, which never responds" in message
     device = '{all: {link: plc, unit: 0, tags: {w: {at: "hr:1", type: uint16, write: {verify: readback}}}}}'
-    (said,) = problems_of(device)
-    assert "readback of unit 0" in said
+    (message,) = problems_of(device)
+    assert "readback on unit 0" in message
     device = '{all: {link: plc, unit: 0, bit_write: rmw, tags: {w: {at: "hr:1", bit: 2, write: {}}}}}'
-    (said,) = problems_of(device)
-    assert "cannot be read first" in said
+    (message,) = problems_of(device)
+    assert "cannot be read before the write" in message
     tcp = "links: {plc: {driver: modbus, host: 10.0.0.1}}" + ONE % (0, WORD)
-    assert parts_of(tcp).problems == ()  # there it is a unit like any other
+    assert parts_of(tcp).problems == ()  # over TCP, unit 0 is an ordinary unit
 
 
 # Serial ports
 
 
-def test_a_port_that_is_not_there_makes_points_bad_and_says_so(tmp_path: Path) -> None:
+def test_missing_port_makes_points_bad_with_a_reason(tmp_path: Path) -> None:
     async def script(driver: ModbusDriver, last: Last) -> None:
         await last.until(lambda: last.points.get("d/w") == (None, "bad/comm-lost"))
         assert driver.offline_reason("d").startswith(f"no such port: {tmp_path}/gone (")
@@ -137,12 +140,12 @@ def test_a_port_that_is_not_there_makes_points_bad_and_says_so(tmp_path: Path) -
     driven(LINE % (tmp_path / "gone") + ONE % (1, WORD), script)
 
 
-def test_two_names_of_one_port_are_one_wire_where_the_port_is(tmp_path: Path, port: Port) -> None:
+def test_two_paths_to_one_port_are_a_conflict(tmp_path: Path, port: Port) -> None:
     link = "{driver: modbus, transport: rtu, port: %s, serial: 9600-8N1}"
     target = port.path.resolve()
     with pytest.raises(ConfigErrors) as caught:
         site_of(tmp_path, f"links: {{a: {link % port.path}, b: {link % target}}}")
-    assert f"a second owner of the wire serial {target}" in str(caught.value.errors)
+    assert f"a second link that uses serial {target}" in str(caught.value.errors)
 
 
 # Certificates
@@ -156,21 +159,21 @@ def tls_parts(folder: Path, ca: Path, cert: Path, key: Path) -> LinkParts:
     return compile_link(site.links["plc"], list(site.devices.values()), site.scans)
 
 
-def test_certificates_are_tried_before_anything_is_opened(tmp_path: Path) -> None:
+def test_certificates_are_validated_before_connecting(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
     cert, key = authority.issue("us")
-    _other, wrong = authority.issue("them")
+    _other, wrong_key = authority.issue("them")
     good = tls_parts(tmp_path, authority.file, cert, key)
     assert good.problems == ()
     assert good.tls is not None
-    (fault,) = tls_parts(tmp_path, authority.file, cert, wrong).problems
-    assert fault.path == ("links", "plc", "cert")
-    assert "which do not work together" in fault.found
-    (fault,) = tls_parts(tmp_path, key, cert, key).problems
-    assert fault.path == ("links", "plc", "ca")
+    (problem,) = tls_parts(tmp_path, authority.file, cert, wrong_key).problems
+    assert problem.path == ("links", "plc", "cert")
+    assert "which are not a valid pair" in problem.found
+    (problem,) = tls_parts(tmp_path, key, cert, key).problems
+    assert problem.path == ("links", "plc", "ca")
 
 
-def test_a_link_is_made_anew_when_its_certificate_says_something_else(tmp_path: Path) -> None:
+def test_link_fingerprint_changes_with_the_certificate(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
     cert, key = authority.issue("us")
     link = (

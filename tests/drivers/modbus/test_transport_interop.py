@@ -1,4 +1,7 @@
-"""The whole driver on every transport, against pymodbus' servers: serial over socat's pseudo-terminals."""
+"""The complete driver on every transport against pymodbus servers.
+
+Serial links use socat pseudo-terminals.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,7 @@ TRUTH = {
 
 
 class Cable:
-    """Two serial ports that are connected to each other, by socat; `cut` unplugs our end, and theirs."""
+    """Two serial ports connected by socat. `cut` unplugs both ends."""
 
     def __init__(self, folder: Path) -> None:
         self.ours = folder / "ours"
@@ -58,19 +61,19 @@ class Cable:
         self._process: subprocess.Popen[bytes] | None = None
 
     def plug(self) -> None:
-        """Both ports are there when this returns."""
+        """Create both ports and wait until they exist."""
         ends = [f"pty,raw,echo=0,link={path}" for path in (self.ours, self.theirs)]
         program = [require("socat"), "-d", "-d", *ends]
         self._process = subprocess.Popen(program, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE)
-        said = b""
+        output = b""
         assert self._process.stderr is not None
-        while b"starting data transfer loop" not in said:
+        while b"starting data transfer loop" not in output:
             line = self._process.stderr.readline()
-            assert line, said
-            said += line
+            assert line, output
+            output += line
 
     def cut(self) -> None:
-        """Both adapters are pulled out."""
+        """Unplug both adapters."""
         if self._process is not None:
             self._process.terminate()
             self._process.communicate(timeout=patience(READY_S))
@@ -86,7 +89,9 @@ def cable(tmp_path: Path) -> Iterator[Cable]:
 
 
 def device() -> Any:
-    """Unit 17: 120 holding registers from 1000 up, inputs in hundreds, every third coil on."""
+    """Return unit 17: 120 holding registers counting from 1000, inputs in steps of 100, every
+    third coil on.
+    """
     require("pymodbus")
     from pymodbus.simulator import DataType, SimData, SimDevice
 
@@ -116,21 +121,21 @@ async def serial_slave(port: Path, framer: str) -> AsyncIterator[Any]:
 async def network_server(kind: str, **options: Any) -> AsyncIterator[int]:
     from pymodbus import FramerType, server
 
-    made: Any
+    instance: Any
     if kind == "udp":
-        made = server.ModbusUdpServer(device(), address=(LOOPBACK, 0))
+        instance = server.ModbusUdpServer(device(), address=(LOOPBACK, 0))
     elif kind == "tls":
-        made = server.ModbusTlsServer(device(), address=(LOOPBACK, 0), framer=FramerType.TLS, **options)
+        instance = server.ModbusTlsServer(device(), address=(LOOPBACK, 0), framer=FramerType.TLS, **options)
     else:
-        made = server.ModbusTcpServer(device(), address=(LOOPBACK, 0), framer=FramerType(kind))
-    await made.listen()
+        instance = server.ModbusTcpServer(device(), address=(LOOPBACK, 0), framer=FramerType(kind))
+    await instance.listen()
     try:
         if kind == "udp":
-            yield made.transport.get_extra_info("sockname")[1]
+            yield instance.transport.get_extra_info("sockname")[1]
         else:
-            yield made.transport.sockets[0].getsockname()[1]
+            yield instance.transport.sockets[0].getsockname()[1]
     finally:
-        await made.shutdown()
+        await instance.shutdown()
 
 
 @asynccontextmanager
@@ -200,7 +205,7 @@ def test_a_slave_behind_a_serial_device_server_is_read_and_written(framer: str) 
     run(main)
 
 
-def test_a_server_is_read_and_written_by_datagrams() -> None:
+def test_server_is_read_and_written_over_udp() -> None:
     async def main() -> None:
         async with (
             network_server("udp") as port,
@@ -211,7 +216,7 @@ def test_a_server_is_read_and_written_by_datagrams() -> None:
     run(main)
 
 
-def test_adapters_that_are_pulled_out_and_plugged_in_again(cable: Cable) -> None:
+def test_recovers_after_adapters_are_unplugged_and_reconnected(cable: Cable) -> None:
     link = f"transport: rtu, port: {cable.ours}, serial: 115200-8N1"
 
     async def main() -> None:
@@ -223,11 +228,11 @@ def test_adapters_that_are_pulled_out_and_plugged_in_again(cable: Cable) -> None
             assert {quality for _value, quality in last.points.values()} == {"bad/comm-lost"}
             await until(lambda: bool(driver.endpoint.last_error))
             reason = driver.offline_reason("d")
-            assert re.match(r"the port is gone|no such port", reason), reason
-            refused = await command(driver, "last", 1)
-            assert refused.outcome.value == "rejected"
-            assert re.match(r"link plc is down: (the port is gone|no such port)", refused.reason), (
-                refused.reason
+            assert re.match(r"port disconnected|no such port", reason), reason
+            result = await command(driver, "last", 1)
+            assert result.outcome.value == "rejected"
+            assert re.match(r"link plc is down: (port disconnected|no such port)", result.reason), (
+                result.reason
             )
             cable.plug()
             async with serial_slave(cable.theirs, "rtu"):
@@ -237,7 +242,7 @@ def test_adapters_that_are_pulled_out_and_plugged_in_again(cable: Cable) -> None
     run(main)
 
 
-def test_a_slave_that_falls_silent_is_lost_and_comes_back(cable: Cable) -> None:
+def test_unresponsive_slave_is_lost_while_the_link_stays_up(cable: Cable) -> None:
     link = f"transport: rtu, port: {cable.ours}, serial: 115200-8N1"
 
     async def main() -> None:
@@ -245,7 +250,7 @@ def test_a_slave_that_falls_silent_is_lost_and_comes_back(cable: Cable) -> None:
             async with serial_slave(cable.theirs, "rtu"):
                 await last.until(lambda: last.points == TRUTH)
             await last.until(lambda: last.points["d/first"] == (None, "bad/comm-lost"))
-            assert driver.endpoint.state is LinkState.UP  # the port is there, the slave is not
+            assert driver.endpoint.state is LinkState.UP  # the port exists; only the slave is offline
 
     run(main)
 
@@ -268,7 +273,7 @@ def server_context(authority: Authority) -> Iterator[ssl.SSLContext]:
     yield context
 
 
-def test_a_server_is_read_and_written_over_tls_and_both_sides_show_certificates(tmp_path: Path) -> None:
+def test_server_is_read_and_written_over_mutual_tls(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
 
     link = f"transport: tls, {files(authority, 'us')}"
@@ -284,13 +289,13 @@ def test_a_server_is_read_and_written_over_tls_and_both_sides_show_certificates(
     run(main)
 
 
-def test_a_server_that_is_not_who_it_should_be_is_named_and_gets_no_request(tmp_path: Path) -> None:
+def test_untrusted_server_is_reported_and_gets_no_request(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "b").mkdir()
-    ours, stranger = Authority(tmp_path / "a", "site"), Authority(tmp_path / "b", "stranger")
-    link = f"transport: tls, {files(ours, 'us')}"
+    trusted, untrusted = Authority(tmp_path / "a", "site"), Authority(tmp_path / "b", "stranger")
+    link = f"transport: tls, {files(trusted, 'us')}"
 
-    async def said(of: Authority, more: str = "") -> str:
+    async def connect_error(of: Authority, more: str = "") -> str:
         with server_context(of) as context:
             async with (
                 network_server("tls", sslctx=context) as port,
@@ -301,27 +306,27 @@ def test_a_server_that_is_not_who_it_should_be_is_named_and_gets_no_request(tmp_
                 return driver.endpoint.last_error
 
     async def main() -> None:
-        assert (await said(stranger)).startswith("TLS certificate refused: ")
-        assert "plc.example" in await said(ours, ", server_name: plc.example")
+        assert (await connect_error(untrusted)).startswith("TLS certificate rejected: ")
+        assert "plc.example" in await connect_error(trusted, ", server_name: plc.example")
 
     run(main)
 
 
 @pytest.mark.parametrize("version", ["TLS1.2", "TLS1.3"])
-def test_a_server_behind_another_tls_end_is_read_and_written(tmp_path: Path, version: str) -> None:
-    """socat with OpenSSL's own checks in front of a plain server: it takes our certificate only."""
+def test_server_behind_a_tls_proxy_is_read_and_written(tmp_path: Path, version: str) -> None:
+    """socat terminates TLS in front of an unencrypted server, and OpenSSL verifies the client certificate."""
     authority = Authority(tmp_path, "site")
     cert, key = authority.issue("front")
     link = f"transport: tls, {files(authority, 'us')}"
 
     async def main() -> None:
-        async with network_server("socket") as plain:
+        async with network_server("socket") as backend_port:
             port = free_port()
             options = (
                 f"bind={LOOPBACK},fork,reuseaddr,cert={cert},key={key},cafile={authority.file},verify=1,"
                 f"openssl-min-proto-version={version},openssl-max-proto-version={version}"
             )
-            ends = (f"OPENSSL-LISTEN:{port},{options}", f"TCP:{LOOPBACK}:{plain}")
+            ends = (f"OPENSSL-LISTEN:{port},{options}", f"TCP:{LOOPBACK}:{backend_port}")
             front = await asyncio.create_subprocess_exec(require("socat"), *ends, stderr=subprocess.DEVNULL)
             try:
                 async with driving(f'{link}, host: "{LOOPBACK}:{port}"') as (driver, last):

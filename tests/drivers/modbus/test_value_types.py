@@ -1,4 +1,4 @@
-"""Types that meters, drives and inverters use, each as its maker's document has it; and both ways."""
+"""Decoding and encoding of the data types of meters, drives and inverters, as their vendors document them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CDAB = ORDERS["CDAB"]
 
 
 def read(field: Field, *registers: int, table: Table = Table.HOLDING_REGISTERS) -> Value | tuple[Value, int]:
-    """The value where it is good, else (value, quality)."""
+    """Decode a field. Return the value if its quality is good, otherwise (value, quality)."""
     data = struct.pack(f">{len(registers)}H", *registers)
     decode = compile_block([field], table=table, start=field.first, count=field.extent)
     (value,), quality = decode(data)
@@ -63,16 +63,16 @@ def test_date_and_time_by_the_table_of_schneider_electric_ti081() -> None:
     )
 
 
-def test_seconds_since_1970_are_utc_and_local_times_have_no_zone() -> None:
+def test_unix_times_are_utc_and_local_times_have_no_zone() -> None:
     unix = field("unix32")
-    assert read(unix, 0x6553, 0xF100) == "2023-11-14T22:13:20Z"  # 1,700,000,000, as `date -u -d @…` has it
+    assert read(unix, 0x6553, 0xF100) == "2023-11-14T22:13:20Z"  # 1,700,000,000, checked with `date -u -d @…`
     assert encode(unix, "2023-11-14T23:13:20+01:00") == bytes.fromhex("6553f100")
     with pytest.raises(ValueError, match="expected a time such as 2026-01-31T12:00:00Z"):
         encode(unix, "2023-11-14T22:13:20")
     single = field("ymdhms")
     assert read(single, 2024, 2, 29, 23, 59, 1) == "2024-02-29T23:59:01"
     assert read(single, 2023, 2, 29, 23, 59, 1) == (None, NOT_A_VALUE)
-    with pytest.raises(ValueError, match="without zone"):
+    with pytest.raises(ValueError, match="without a zone"):
         encode(single, "2024-02-29T23:59:01Z")
 
 
@@ -88,12 +88,12 @@ def test_seconds_since_1970_are_utc_and_local_times_have_no_zone() -> None:
         ("float32", (0x7FC0, 0)),
     ],
 )
-def test_points_that_a_sunspec_device_does_not_have(kind: str, registers: tuple[int, ...]) -> None:
+def test_unimplemented_sunspec_points_are_invalid(kind: str, registers: tuple[int, ...]) -> None:
     """SMA "SunSpec Modbus" technical information STP60-SunSpec_Modbus-TI-en-12, 3.6: NaN values."""
-    one = tag(type=kind, invalid="sunspec")
-    assert not list(one.problems())
-    assert read(one.field(), *registers) == (None, NOT_A_VALUE)
-    assert read(one.field(), *([0] * len(registers))) == 0
+    model = tag(type=kind, invalid="sunspec")
+    assert not list(model.problems())
+    assert read(model.field(), *registers) == (None, NOT_A_VALUE)
+    assert read(model.field(), *([0] * len(registers))) == 0
 
 
 def test_a_sunspec_scale_factor_is_read_with_its_value() -> None:
@@ -105,16 +105,16 @@ def test_a_sunspec_scale_factor_is_read_with_its_value() -> None:
     before = Field(type=DataType.UINT32, start=5, scale=ScalePower(2))
     assert (before.first, before.extent) == (2, 5)
     assert read(before, 0x10000 - 1, 0, 0, 0, 1005) == 100.5
-    with pytest.raises(ValueError, match="expected both in one request of 125"):
+    with pytest.raises(ValueError, match="expected both within one request of 125"):
         field("int16", scale=ScalePower(125))
 
 
-def test_lines_between_the_points_of_a_table() -> None:
+def test_scale_table_interpolates_linearly() -> None:
     level = field("uint16", scale=ScaleTable.from_points([(0, 10), (100, 20), (300, 0.5 + 59.5)]))
     assert [read(level, raw) for raw in (0, 50, 100, 200, 300)] == [10, 15.0, 20, 40.0, 60.0]
     assert read(level, 301) == (None, FAR_BEYOND), "the table says nothing there"
     assert encode(level, 40) == b"\x00\xc8"
-    with pytest.raises(ValueError, match="expected 10 to 60, as the table goes"):
+    with pytest.raises(ValueError, match="expected 10 to 60, the range of the table"):
         encode(level, 61)
     falling = field("int16", scale=ScaleTable.from_points([(-10, 5), (10, -5)]))
     assert read(falling, 0x10000 - 10) == 5
@@ -126,17 +126,17 @@ def test_lines_between_the_points_of_a_table() -> None:
     [
         ([(0, 0)], "2 to 256"),
         ([(0, 0), (0, 1)], "ascending raw"),
-        ([(0, 0), (1, 1), (2, 0)], "one direction"),
-        ([(0, 0), (1, 0)], "one direction"),
+        ([(0, 0), (1, 1), (2, 0)], "strictly rising or strictly falling"),
+        ([(0, 0), (1, 0)], "strictly rising or strictly falling"),
         ([(0, 0), (float("inf"), 1)], "finite"),
     ],
 )
-def test_what_is_no_table(points: list[tuple[float, float]], fault: str) -> None:
+def test_invalid_scale_table_is_rejected(points: list[tuple[float, float]], fault: str) -> None:
     with pytest.raises(ValueError, match=fault):
         ScaleTable.from_points(points)
 
 
-def test_halves_of_a_register_and_bits_of_a_number() -> None:
+def test_register_bytes_and_bit_ranges() -> None:
     assert read(field("int8", half=Half.HIGH), 0xFE01) == -2
     assert read(field("int8"), 0xFE01) == 1
     assert (encode(field("int8", half=Half.HIGH), -2), wire_mask(field("int8", half=Half.HIGH))) == (
@@ -151,7 +151,7 @@ def test_halves_of_a_register_and_bits_of_a_number() -> None:
 
 
 def test_arrays_of_bits() -> None:
-    """The first bit is the least significant: of the first register, or the first coil."""
+    """The least significant bit is bit 0 of the first register, or the first coil."""
     alarms = field("bits", length=20)
     assert read(alarms, 0x8001, 0xFFF0 | 0b0100) == 1 | 1 << 15 | 1 << 18
     assert encode(alarms, 1 << 18) == b"\0\0\0\x04"
@@ -161,7 +161,7 @@ def test_arrays_of_bits() -> None:
     assert encode(coils, 0b10_0001_0001) == b"\x11\x02"
 
 
-def test_strings_are_padded_as_asked() -> None:
+def test_strings_are_padded_as_configured() -> None:
     assert encode(field("string", length=2, padding=Padding.SPACE), "ab") == b"ab  "
     assert encode(field("string", length=2, charset=Charset.UTF16), "°") == b"\0\xb0\0\0"
     assert read(field("string", length=2, charset=Charset.UTF16), 0x20AC, 0x20) == "€"
@@ -176,19 +176,19 @@ def written(draw: st.DrawFn) -> tuple[Field, int]:
     kind = draw(st.sampled_from(WHOLE))
     keys: dict[str, Any] = {"length": draw(st.integers(1, 64))} if kind is DataType.BITS else {}
     order, half = draw(st.sampled_from(list(ORDERS.values()))), draw(st.sampled_from(Half))
-    one = Field(type=kind, start=0, order=order, half=half, **keys)
-    return one, draw(st.integers(*raw_span(one)))
+    target = Field(type=kind, start=0, order=order, half=half, **keys)
+    return target, draw(st.integers(*raw_span(target)))
 
 
 @settings(deadline=None, max_examples=400)
 @given(written())
-def test_what_is_written_reads_back_whatever_type_and_order(case: tuple[Field, int]) -> None:
-    one, number = case
-    data = encode(one, number)
-    assert len(data) == 2 * one.count
-    assert read(one, *struct.unpack(f">{one.count}H", data)) == number
+def test_every_type_and_order_round_trips(case: tuple[Field, int]) -> None:
+    target, number = case
+    data = encode(target, number)
+    assert len(data) == 2 * target.count
+    assert read(target, *struct.unpack(f">{target.count}H", data)) == number
     with pytest.raises(ValueError, match="expected raw"):
-        encode(one, raw_span(one)[1] + 1)
+        encode(target, raw_span(target)[1] + 1)
 
 
 @settings(deadline=None, max_examples=200)
@@ -196,20 +196,20 @@ def test_what_is_written_reads_back_whatever_type_and_order(case: tuple[Field, i
     st.datetimes(datetime(2000, 1, 1), datetime(2127, 12, 31)),  # noqa: DTZ001 - of the device
     st.sampled_from(["ti081", "ymdhms"]),
 )
-def test_times_read_back(moment: datetime, kind: str) -> None:
-    one, text = field(kind), moment.replace(microsecond=0).isoformat()
-    data = encode(one, text)
-    assert str(read(one, *struct.unpack(f">{one.count}H", data))).removesuffix(".000") == text
+def test_timestamps_round_trip(moment: datetime, kind: str) -> None:
+    target, text = field(kind), moment.replace(microsecond=0).isoformat()
+    data = encode(target, text)
+    assert str(read(target, *struct.unpack(f">{target.count}H", data))).removesuffix(".000") == text
 
 
-def test_a_part_of_a_register_is_written_only_as_the_device_allows() -> None:
-    def faults(tag: str, device: str = "") -> list[str]:
+def test_partial_register_write_requires_bit_write() -> None:
+    def problems(tag: str, device: str = "") -> list[str]:
         site = (
             "links: {plc: {driver: modbus, host: 10.0.0.1}}\n"
             f"devices: {{d: {{link: plc, unit: 1, {device} tags: {{x: {{{tag}, write: {{}}}}}}}}}}\n"
         )
         return [problem.found for problem in parts_of(site).problems]
 
-    assert faults("at: 'hr:4', type: int8, byte: high") == ["write for the high byte of hr:4"]
-    assert faults("at: 'hr:4', type: uint16, bits: 4-7") == ["write for bits 4-7 of hr:4"]
-    assert faults("at: 'hr:4', type: uint16, bits: 4-7", "bit_write: mask,") == []
+    assert problems("at: 'hr:4', type: int8, byte: high") == ["write for the high byte of hr:4"]
+    assert problems("at: 'hr:4', type: uint16, bits: 4-7") == ["write for bits 4-7 of hr:4"]
+    assert problems("at: 'hr:4', type: uint16, bits: 4-7", "bit_write: mask,") == []

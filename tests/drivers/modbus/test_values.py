@@ -1,4 +1,4 @@
-"""Decoding and encoding of one value: against pymodbus' register conversion, and against each other."""
+"""Decoding and encoding of single values: round trips, and comparison with pymodbus' register conversion."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def words(data: bytes) -> list[int]:
 
 
 def in_judges_terms(order: Order, data: bytes) -> tuple[list[int], Any]:
-    """pymodbus knows the order of words only: undo that of bytes."""
+    """Return the registers and word order for pymodbus, undoing the byte order, which it does not support."""
     return words(data if order.byte is Endian.BIG else swapped(data)), order.word.value
 
 
@@ -72,7 +72,7 @@ def values(draw: st.DrawFn, data_type: DataType) -> Value:
 @pytest.mark.parametrize("data_type", NUMBERS)
 @settings(deadline=None)  # a shared machine may stall
 @given(data=st.data())
-def test_what_is_written_is_read(data_type: DataType, data: st.DataObject) -> None:
+def test_numbers_round_trip(data_type: DataType, data: st.DataObject) -> None:
     field = Field(type=data_type, start=7, order=data.draw(orders))
     value = data.draw(values(data_type))
     registers = encode(field, value)
@@ -86,7 +86,7 @@ def test_what_is_written_is_read(data_type: DataType, data: st.DataObject) -> No
 @pytest.mark.parametrize("data_type", JUDGE)
 @settings(deadline=None)  # a shared machine may stall
 @given(data=st.data())
-def test_numbers_as_pymodbus_reads_and_writes_them(data_type: DataType, data: st.DataObject) -> None:
+def test_numbers_match_pymodbus(data_type: DataType, data: st.DataObject) -> None:
     order = data.draw(orders)
     field = Field(type=data_type, start=0, order=order)
     value = data.draw(values(data_type))
@@ -94,25 +94,25 @@ def test_numbers_as_pymodbus_reads_and_writes_them(data_type: DataType, data: st
     assert registers == ModbusTcpClient.convert_to_registers(value, JUDGE[data_type], word_order)
     raw = data.draw(st.binary(min_size=2 * field.count, max_size=2 * field.count))
     registers, word_order = in_judges_terms(order, raw)
-    judged = ModbusTcpClient.convert_from_registers(registers, JUDGE[data_type], word_order)
-    assert isinstance(judged, int | float)
-    assert decode_one(field, raw) == ((judged, 0) if math.isfinite(judged) else (None, NOT_A_VALUE))
+    reference = ModbusTcpClient.convert_from_registers(registers, JUDGE[data_type], word_order)
+    assert isinstance(reference, int | float)
+    assert decode_one(field, raw) == ((reference, 0) if math.isfinite(reference) else (None, NOT_A_VALUE))
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(
     st.text(st.characters(codec="utf-8", exclude_characters="\0"), max_size=12), st.integers(1, 30), orders
 )
-def test_strings_come_back_trimmed_and_as_pymodbus_reads_them(text: str, length: int, order: Order) -> None:
+def test_strings_round_trip_trimmed_and_match_pymodbus(text: str, length: int, order: Order) -> None:
     field = Field(type=DataType.STRING, start=0, length=length, order=order)
     if len(text.encode()) > 2 * length:
-        with pytest.raises(ValueError, match=f"expected up to {2 * length}"):
+        with pytest.raises(ValueError, match=f"expected at most {2 * length}"):
             encode(field, text)
         return
     registers = encode(field, text)
     assert decode_one(field, registers) == (text.rstrip(" "), 0)
-    plain = words(registers if order.byte is Endian.BIG else swapped(registers))
-    assert ModbusTcpClient.convert_from_registers(plain, ModbusTcpClient.DATATYPE.STRING) == text
+    big_endian = words(registers if order.byte is Endian.BIG else swapped(registers))
+    assert ModbusTcpClient.convert_from_registers(big_endian, ModbusTcpClient.DATATYPE.STRING) == text
 
 
 @pytest.mark.parametrize(
@@ -127,20 +127,20 @@ def test_strings_come_back_trimmed_and_as_pymodbus_reads_them(text: str, length:
         (Charset.ASCII, b"A\0B\0", "A\0B"),
     ],
 )
-def test_strings_of_devices(charset: Charset, data: bytes | str, text: str | None) -> None:
+def test_string_decoding_by_charset(charset: Charset, data: bytes | str, text: str | None) -> None:
     data = data.encode() if isinstance(data, str) else data
     field = Field(type=DataType.STRING, start=0, length=len(data) // 2, charset=charset)
     assert decode_one(field, data) == (text, 0 if text is not None else NOT_A_VALUE)
 
 
-def test_the_short_forms_are_what_they_say() -> None:
+def test_order_names_match_their_byte_layouts() -> None:
     # 123456.0 as float32 is 47 F1 20 00: A B C D.
     layouts = {"ABCD": "47F12000", "CDAB": "200047F1", "BADC": "F1470020", "DCBA": "0020F147"}
     for name, layout in layouts.items():
         field = Field(type=DataType.FLOAT32, start=0, order=ORDERS[name])
         assert decode_one(field, bytes.fromhex(layout)) == (123456.0, 0)
         assert encode(field, 123456.0) == bytes.fromhex(layout)
-    # For four registers the same rule: words turned round, bytes in words turned round.
+    # The same rule applies to four registers: reverse the words, or the bytes in each word.
     number = 0x0102030405060708
     layouts = {"ABCD": "0102030405060708", "CDAB": "0708050603040102"}
     layouts |= {"BADC": "0201040306050807", "DCBA": "0807060504030201"}
@@ -189,7 +189,7 @@ def test_bit_0_is_the_least_significant() -> None:
 # --- scale, sentinels, range -------------------------------------------------------------------------------
 
 
-def test_a_two_point_scale_meets_its_ends() -> None:
+def test_two_point_scale_maps_its_end_points() -> None:
     field = Field(type=DataType.INT16, start=0, scale=Scale.from_points((0, 27648), (0, 3000)))
     assert decode_one(field, (27648).to_bytes(2, "big")) == (3000.0, 0)
     assert decode_one(field, (0).to_bytes(2, "big")) == (0.0, 0)
@@ -199,7 +199,7 @@ def test_a_two_point_scale_meets_its_ends() -> None:
     assert decode_one(four_to_twenty, (12000).to_bytes(2, "big")) == (50.0, 0)
 
 
-def test_a_factor_gives_the_decimal_number_people_expect() -> None:
+def test_scale_factor_gives_exact_decimal_values() -> None:
     field = Field(type=DataType.INT16, start=0, scale=Scale.from_factor(0.1, -40))
     assert decode_one(field, (403).to_bytes(2, "big")) == (0.3, 0)
     assert encode(field, 0.3) == (403).to_bytes(2, "big")
@@ -207,9 +207,9 @@ def test_a_factor_gives_the_decimal_number_people_expect() -> None:
     assert encode(Field(type=DataType.INT16, start=0, scale=Scale.from_factor(0.1)), -0.35) == struct.pack(
         ">h", -4
     )
-    whole = Field(type=DataType.UINT16, start=0, scale=Scale.from_factor(10))
-    assert whole.value_type is ValueType.INT
-    assert decode_one(whole, b"\0\7") == (70, 0)
+    integer_field = Field(type=DataType.UINT16, start=0, scale=Scale.from_factor(10))
+    assert integer_field.value_type is ValueType.INT
+    assert decode_one(integer_field, b"\0\7") == (70, 0)
     assert Field(type=DataType.UINT16, start=0, scale=Scale.from_factor(0.5)).value_type is ValueType.FLOAT
 
 
@@ -222,7 +222,7 @@ offsets = st.one_of(st.just(0.0), st.floats(-1e6, 1e6).map(lambda number: float(
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.data(), factors, offsets)
-def test_scaled_values_are_the_exact_ones_rounded_once_and_write_back(
+def test_scaled_values_are_rounded_once_and_round_trip(
     data: st.DataObject, factor: float, offset: float
 ) -> None:
     data_type = data.draw(st.sampled_from([DataType.INT16, DataType.UINT16, DataType.INT32, DataType.BCD16]))
@@ -233,7 +233,7 @@ def test_scaled_values_are_the_exact_ones_rounded_once_and_write_back(
     value, quality = decode_one(field, registers)
     assert quality == 0
     assert value == float(raw * Fraction(repr(factor)) + Fraction(repr(offset)))
-    assume(abs(factor) > 1e-9 * abs(offset))  # else the float itself cannot tell two raw values apart
+    assume(abs(factor) > 1e-9 * abs(offset))  # otherwise a float cannot distinguish adjacent raw values
     assert encode(field, value) == registers
 
 
@@ -246,7 +246,7 @@ def test_scaled_floats(raw: float, factor: float, offset: float) -> None:
     assert value == pytest.approx(raw * factor + offset, rel=1e-12, abs=1e-9 * max(1.0, abs(offset)))
 
 
-def test_a_scaled_float_that_overflows_is_no_value() -> None:
+def test_overflowing_scaled_float_is_invalid() -> None:
     field = Field(type=DataType.FLOAT64, start=0, scale=Scale.from_factor(1e30))
     assert decode_one(field, struct.pack(">d", 1e300)) == (None, NOT_A_VALUE)
 
@@ -260,12 +260,12 @@ def test_a_scaled_float_that_overflows_is_no_value() -> None:
         (DataType.UINT16, 0xFFFF, "ffff", None),
         (DataType.INT32, 0x80000000, "80000000", None),
         (DataType.BCD16, 0xFFFF, "ffff", None),
-        (DataType.BCD16, 0x9999, "9999", None),  # BCD sentinels are registers as they are
+        (DataType.BCD16, 0x9999, "9999", None),  # BCD sentinels are raw register contents
         (DataType.FLOAT32, -9999.9, "c61c3f9a", None),
         (DataType.FLOAT32, -9999, "c61c3c00", None),
     ],
 )
-def test_sentinels_are_no_values(data_type: DataType, invalid: float, raw: str, value: Value) -> None:
+def test_sentinels_are_invalid(data_type: DataType, invalid: float, raw: str, value: Value) -> None:
     field = Field(type=data_type, start=0, invalid=(invalid,))
     assert decode_one(field, bytes.fromhex(raw)) == (value, 0 if value is not None else NOT_A_VALUE)
 
@@ -273,8 +273,8 @@ def test_sentinels_are_no_values(data_type: DataType, invalid: float, raw: str, 
 def test_a_sentinel_is_raw_and_a_range_is_in_engineering_units() -> None:
     scale = Scale.from_factor(0.1)
     field = Field(type=DataType.INT16, start=0, scale=scale, invalid=(500,), low=0, high=100.5)
-    got = {raw: decode_one(field, struct.pack(">h", raw)) for raw in (500, 0, 1005, 1006, -1)}
-    assert got == {
+    decoded = {raw: decode_one(field, struct.pack(">h", raw)) for raw in (500, 0, 1005, 1006, -1)}
+    assert decoded == {
         500: (None, NOT_A_VALUE),
         0: (0.0, 0),
         1005: (100.5, 0),
@@ -284,13 +284,13 @@ def test_a_sentinel_is_raw_and_a_range_is_in_engineering_units() -> None:
 
 
 @pytest.mark.parametrize("raw", ["7fc00000", "ff800000", "7f800000", "7f800001", "ffffffff"])
-def test_nan_and_infinity_are_no_values(raw: str) -> None:
+def test_nan_and_infinity_are_invalid(raw: str) -> None:
     for low in (None, 0.0):
         field = Field(type=DataType.FLOAT32, start=0, low=low)
         assert decode_one(field, bytes.fromhex(raw)) == (None, NOT_A_VALUE)
 
 
-# --- refusals ----------------------------------------------------------------------------------------------
+# --- rejected values ---
 
 
 INT16, FLOAT32 = Field(type=DataType.INT16, start=0), Field(type=DataType.FLOAT32, start=0)
@@ -304,7 +304,7 @@ SCALED = Field(type=DataType.INT16, start=0, scale=Scale.from_factor(0.1))
         (INT16, "7", "found '7', expected a number"),
         (INT16, None, "found None, expected a number"),
         (INT16, 32768, r"found 32768, expected raw -32768\.\.32767 \(int16\)"),
-        (INT16, 1.5, "found 1.5, expected a whole number: int16 has no scale"),
+        (INT16, 1.5, "found 1.5, expected an integer: int16 has no scale"),
         (INT16, math.nan, "found nan, expected a finite number"),
         (INT16, math.inf, "found inf, expected a finite number"),
         (SCALED, 3276.8, r"found 3276.8, raw 32768, expected raw -32768\.\.32767"),
@@ -317,29 +317,33 @@ SCALED = Field(type=DataType.INT16, start=0, scale=Scale.from_factor(0.1))
         (INT16, -(10**320), "an integer of 309 digits"),
         (FLOAT32, True, "expected a number"),
         (FLOAT32, math.nan, "expected a finite number"),
-        (Field(type=DataType.INT16, start=0, invalid=(0x8000,)), -32768, "declared invalid"),
-        (Field(type=DataType.BCD16, start=0, invalid=(0x9999,)), 9999, "declared invalid"),
+        (Field(type=DataType.INT16, start=0, invalid=(0x8000,)), -32768, "not listed as invalid"),
+        (Field(type=DataType.BCD16, start=0, invalid=(0x9999,)), 9999, "not listed as invalid"),
         (Field(type=DataType.BOOL, start=0), 2, "expected true or false"),
         (Field(type=DataType.BOOL, start=0), "on", "expected true or false"),
         (Field(type=DataType.BOOL, start=0), 1.0, "expected true or false"),
-        (Field(type=DataType.STRING, start=0, length=2), "12345", "found 5 bytes of text, expected up to 4"),
+        (
+            Field(type=DataType.STRING, start=0, length=2),
+            "12345",
+            "found 5 bytes of text, expected at most 4",
+        ),
         (Field(type=DataType.STRING, start=0, length=2), 12, "found 12, expected a string"),
         (Field(type=DataType.STRING, start=0, length=2), "a\0b", "NUL"),
         (Field(type=DataType.STRING, start=0, charset=Charset.ASCII), "°", "expected characters of ascii"),
         (Field(type=DataType.STRING, start=0), "\ud800", "expected characters of utf-8"),
     ],
 )
-def test_what_cannot_be_written_is_refused_with_the_reason(field: Field, value: Value, message: str) -> None:
+def test_unwritable_values_are_rejected_with_a_reason(field: Field, value: Value, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         encode(field, value)
 
 
-def test_an_integer_too_long_to_print_is_refused_too() -> None:
+def test_integer_too_long_to_print_is_rejected() -> None:
     with pytest.raises(ValueError, match="an integer of 309 digits"):
         encode(INT16, 10**5000)
 
 
-def test_a_scaled_value_beyond_any_float_is_refused() -> None:
+def test_scaled_value_that_overflows_float_is_rejected() -> None:
     field = Field(type=DataType.FLOAT64, start=0, scale=Scale.from_factor(1e-20))
     with pytest.raises(ValueError, match="expected a number that fits float64"):
         encode(field, 1e300)
@@ -382,11 +386,11 @@ def test_writing_zero_works() -> None:
         ({"type": DataType.UINT16, "invalid": (-1,)}, "invalid: found -1"),
         ({"type": DataType.UINT16, "invalid": (1.5,)}, "invalid: found 1.5"),
         ({"type": DataType.UINT16, "invalid": (True,)}, "invalid: found True"),
-        ({"type": DataType.FLOAT32, "invalid": (math.nan,)}, "NaN is so anyway"),
+        ({"type": DataType.FLOAT32, "invalid": (math.nan,)}, "NaN is always invalid"),
         ({"type": DataType.FLOAT32, "invalid": (1e39,)}, "fits float32"),
     ],
 )
-def test_fields_that_make_no_sense_are_refused(wrong: dict[str, Any], message: str) -> None:
+def test_invalid_fields_are_rejected(wrong: dict[str, Any], message: str) -> None:
     with pytest.raises(ValueError, match=message):
         Field(start=0, **wrong)
 
@@ -403,11 +407,11 @@ def test_fields_that_make_no_sense_are_refused(wrong: dict[str, Any], message: s
         (lambda: Scale.from_factor(10**5000), "309 digits"),
         (lambda: Scale.from_factor(1, 2.2e-311), "1e-30 to 1e30"),
         (lambda: Scale.from_points((0, 1e30), (0, 1e-29)), "1e-30 to 1e30"),
-        (lambda: Scale.from_points((1, 1), (0, 5)), "two different ends"),
-        (lambda: Scale.from_points((1, 2), (5, 5)), "two different ends"),
+        (lambda: Scale.from_points((1, 1), (0, 5)), "two different end points"),
+        (lambda: Scale.from_points((1, 2), (5, 5)), "two different end points"),
     ],
 )
-def test_scales_that_make_no_sense_are_refused(make: Any, message: str) -> None:
+def test_invalid_scales_are_rejected(make: Any, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         make()
 
@@ -427,7 +431,7 @@ def test_equal_blocks_share_a_decoder() -> None:
     assert compile_block(first, table=Table.INPUT_REGISTERS, start=0, count=1, cache=cache) is not decode
 
 
-def test_the_order_is_ignored_where_there_is_none() -> None:
+def test_word_order_is_ignored_for_a_single_register() -> None:
     assert Order() == ABCD
     for name in ("ABCD", "CDAB"):
         assert encode(Field(type=DataType.INT16, start=0, order=ORDERS[name]), 1) == b"\0\1"

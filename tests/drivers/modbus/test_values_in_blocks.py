@@ -1,4 +1,4 @@
-"""Whole blocks of any fields are decoded as a plain reference decodes each of them."""
+"""Block decoding of arbitrary fields matches a simple per-field reference decoder."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ TABLE = ScaleTable.from_points([(0, 0), (100, 50), (20_000, 1000)])
 def reference(  # noqa: C901 - said slowly
     field: Field, block: bytes
 ) -> tuple[Value, int]:
-    """What a field means, said slowly."""
+    """Decode one field with a slow, straightforward reference implementation."""
     data = registers(field, block, field.start, field.count)
     kind = field.type
     if kind is DataType.STRING:
@@ -113,14 +113,14 @@ def reference(  # noqa: C901 - said slowly
         return None, quality
     if not math.isfinite(value):
         return None, NOT_A_VALUE
-    what = OutOfRangeRule.GOOD
+    rule = OutOfRangeRule.GOOD
     if field.low is not None and value < field.low:
-        what = field.below
+        rule = field.below
     elif field.high is not None and value > field.high:
-        what = field.above
-    if what is OutOfRangeRule.BAD:
+        rule = field.above
+    if rule is OutOfRangeRule.BAD:
         return None, FAR_BEYOND
-    return value, BEYOND_RANGE if what is OutOfRangeRule.UNCERTAIN else 0
+    return value, BEYOND_RANGE if rule is OutOfRangeRule.UNCERTAIN else 0
 
 
 def registers(field: Field, block: bytes, start: int, count: int) -> bytes:
@@ -154,10 +154,10 @@ def moment(parts: list[int]) -> tuple[Value, int]:
 
 
 def ti081(words: list[int]) -> tuple[Value, int]:
-    """By the bits of the table in the manual."""
+    """Decode a TI081 timestamp bit by bit, following the table in the vendor's manual."""
     year, date, clock, milliseconds = (format(word, "016b") for word in words)
     try:
-        found = datetime(  # noqa: DTZ001
+        timestamp = datetime(  # noqa: DTZ001
             2000 + int(year[9:], 2),
             int(date[4:8], 2),
             int(date[11:], 2),
@@ -169,7 +169,7 @@ def ti081(words: list[int]) -> tuple[Value, int]:
     except ValueError:
         return None, NOT_A_VALUE
     is_invalid = clock[8] == "1"
-    return (None, NOT_A_VALUE) if is_invalid else (found.isoformat(timespec="milliseconds"), 0)
+    return (None, NOT_A_VALUE) if is_invalid else (timestamp.isoformat(timespec="milliseconds"), 0)
 
 
 small_words = st.sampled_from(
@@ -182,12 +182,12 @@ small_words = st.sampled_from(
     st.lists(any_field(), max_size=12),
     st.lists(st.one_of(small_words, st.binary(min_size=2, max_size=2)), min_size=22, max_size=22),
 )
-def test_a_block_of_anything_decodes_as_the_reference_says(fields: list[Field], content: list[bytes]) -> None:
+def test_any_block_decodes_like_the_reference(fields: list[Field], content: list[bytes]) -> None:
     block = b"".join(content)
-    got, quality = compile_block(fields, table=HOLDING, start=100, count=22)(block)
+    values, quality = compile_block(fields, table=HOLDING, start=100, count=22)(block)
     expected = [reference(field, block) for field in fields]
-    assert got == tuple(value for value, _ in expected)
-    assert [type(value) for value in got] == [type(value) for value, _ in expected]
+    assert values == tuple(value for value, _ in expected)
+    assert [type(value) for value in values] == [type(value) for value, _ in expected]
     qualities = tuple(q for _, q in expected)
     assert quality == (qualities if any(qualities) else 0)
 
@@ -196,19 +196,19 @@ def test_a_block_of_anything_decodes_as_the_reference_says(fields: list[Field], 
 @given(st.lists(st.integers(3, 40), max_size=20), st.binary(min_size=6, max_size=6))
 def test_coils_anywhere_in_a_block(offsets: list[int], data: bytes) -> None:
     fields = [Field(type=DataType.BOOL, start=offset) for offset in offsets]
-    got, quality = compile_block(fields, table=Table.COILS, start=3, count=45)(data)
+    values, quality = compile_block(fields, table=Table.COILS, start=3, count=45)(data)
     number = int.from_bytes(data, "little")
-    assert got == tuple(bool(number >> (offset - 3) & 1) for offset in offsets)
-    assert all(type(value) is bool for value in got)
+    assert values == tuple(bool(number >> (offset - 3) & 1) for offset in offsets)
+    assert all(type(value) is bool for value in values)
     assert quality == 0
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.integers(0, 9), st.integers(1, 50), st.binary(min_size=8, max_size=8))
-def test_a_row_of_coils(first: int, size: int, data: bytes) -> None:
+def test_consecutive_coils(first: int, size: int, data: bytes) -> None:
     fields = [Field(type=DataType.BOOL, start=first + i) for i in range(size)]
-    got, _ = compile_block(fields, table=Table.DISCRETE_INPUTS, start=0, count=60)(data)
-    assert pack_bits(got) == (int.from_bytes(data, "little") >> first & (1 << size) - 1).to_bytes(
+    values, _ = compile_block(fields, table=Table.DISCRETE_INPUTS, start=0, count=60)(data)
+    assert pack_bits(values) == (int.from_bytes(data, "little") >> first & (1 << size) - 1).to_bytes(
         (size + 7) // 8, "little"
     )
 
@@ -219,7 +219,7 @@ def test_good_floats_whose_sum_overflows_are_good() -> None:
     assert compile_block(fields, table=HOLDING, start=0, count=12)(huge) == ((1.7e308, 1.7e308, 1.0), 0)
 
 
-def test_data_of_the_wrong_length_are_refused() -> None:
+def test_data_of_the_wrong_length_is_rejected() -> None:
     decode = compile_block([Field(type=DataType.INT16, start=0)], table=HOLDING, start=0, count=2)
     for size in (0, 2, 3, 5, 6):
         with pytest.raises(ValueError, match=f"found {size} bytes, expected 4"):
@@ -239,6 +239,6 @@ def test_data_of_the_wrong_length_are_refused() -> None:
         (Field(type=DataType.UINT16, start=10), Table.DISCRETE_INPUTS),
     ],
 )
-def test_fields_that_do_not_belong_into_a_block(field: Field, table: Table) -> None:
+def test_fields_that_do_not_fit_the_block_are_rejected(field: Field, table: Table) -> None:
     with pytest.raises(ValueError, match="expected"):
         compile_block([field], table=table, start=10, count=4)

@@ -1,4 +1,4 @@
-"""Writes: the right function code, the truth about what became of them, and never behind a poll."""
+"""Writes use the right function code, report an accurate outcome, and take priority over polls."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ VERIFIED = "write: {verify: readback, within: 1s}"
 
 
 def written(device: str, tag: str, value: object, *, name: str = "t") -> list[bytes]:
-    """The requests other than reads that one command makes; it must succeed."""
+    """Run one command, which must succeed, and return the write requests that it sends."""
     plc = Plc()
 
     async def script(rig: Rig) -> None:
@@ -88,8 +88,8 @@ def test_the_bit_that_is_written_is_the_bit_that_is_read(order: str, how: str) -
             verified.append(result.outcome.value)
         await asyncio.sleep(1.5)
         for bit in range(16):
-            told = rig.shown.of(f"d/b{bit}")
-            assert told[-1][1] is (not told[0][1])
+            history = rig.shown.of(f"d/b{bit}")
+            assert history[-1][1] is (not history[0][1])
 
     tags = ", ".join(f"b{bit}: {{at: 'hr:4', bit: {bit}, order: {order}, {VERIFIED}}}" for bit in range(16))
     driven(SITE % ("", "1s", f"bit_write: {how},", tags), script, plc=plc)
@@ -97,26 +97,26 @@ def test_the_bit_that_is_written_is_the_bit_that_is_read(order: str, how: str) -
     assert plc.registers[1][4] == 0xFFFF ^ 7
 
 
-def test_what_tag_and_device_together_forbid_is_found_before_anything_runs() -> None:
+def test_conflicting_tag_and_device_settings_fail_validation() -> None:
     parts = parts_of(SITE % ("", "1s", "", "b: {at: 'hr:4', bit: 3, write: {}}"))
     (problem,) = parts.problems
     assert problem.path[-1] == "write"
     assert problem.found == "write for bit 3 of hr:4"
     assert "bit_write: mask (FC 22) or rmw" in problem.expected
     single = parts_of(SITE % ("", "1s", "write_function: single,", "b: {at: 'hr:4', type: int32, write: {}}"))
-    assert [one.found for one in single.problems] == [
+    assert [error.found for error in single.problems] == [
         "write for 2 registers of a device with write_function: single"
     ]
-    fine = SITE % (
+    valid_site = SITE % (
         "",
         "1s",
         "write_function: single,",
         "b: {at: 'hr:4', type: int32, write: {function: multiple}}",
     )
-    assert parts_of(fine).problems == ()
+    assert parts_of(valid_site).problems == ()
 
 
-def test_a_bit_whose_device_allows_neither_way_is_refused_whatever_the_configuration_let_through() -> None:
+def test_bit_write_without_mask_or_rmw_is_rejected_at_run_time() -> None:
     target = WriteTarget(
         unit=1,
         table=Table.HOLDING_REGISTERS,
@@ -139,20 +139,20 @@ def ask(
     device: str = "",
     delay_s: float = 0.0,
 ) -> tuple[str, str, object]:
-    """What one command comes to: outcome, reason, value read back."""
+    """Run one command and return its outcome, reason and read-back value."""
     plc = Plc()
     plc.delay_s = delay_s
-    found = []
+    results = []
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.5)
         if reply is not None:
             plc.reply = reply  # type: ignore[assignment]  # a function of device and request
         result = await rig.command("d/t", value, within_s=within_s)  # type: ignore[arg-type]  # any value
-        found.append((result.outcome.value, result.reason, result.value))
+        results.append((result.outcome.value, result.reason, result.value))
 
     driven(SITE % ("", "1s", device, f"t: {{{tag}}}"), script, plc=plc)
-    return found[0]
+    return results[0]
 
 
 def refusing(code: int) -> object:
@@ -165,7 +165,7 @@ def refusing(code: int) -> object:
 
 
 @pytest.mark.parametrize("code", [1, 2, 3, 6, 10])
-def test_a_refusal_is_rejected_with_what_it_means(code: int) -> None:
+def test_exception_response_rejects_the_write_with_its_meaning(code: int) -> None:
     outcome, reason, _value = ask(1, reply=refusing(code))
     assert outcome == "rejected"
     assert reason.startswith(f"exception {code} (")
@@ -181,7 +181,7 @@ def test_a_refusal_is_rejected_with_what_it_means(code: int) -> None:
         ("bit_write: mask,", "at: 'hr:4', bit: 3", True, "bit_write: rmw"),
     ],
 )
-def test_a_function_that_the_device_does_not_know_names_the_setting_for_another(
+def test_illegal_function_suggests_an_alternative_setting(
     device: str, tag: str, value: object, way_out: str
 ) -> None:
     outcome, reason, _value = ask(value, reply=refusing(1), tag=f"{tag}, write: {{}}", device=device)
@@ -192,20 +192,20 @@ def test_a_function_that_the_device_does_not_know_names_the_setting_for_another(
 
 
 @pytest.mark.parametrize("code", [4, 5, 11])
-def test_a_refusal_after_which_it_may_have_happened_is_unknown(code: int) -> None:
+def test_exception_that_may_follow_execution_has_unknown_outcome(code: int) -> None:
     outcome, reason, _value = ask(1, reply=refusing(code))
     assert outcome == "unknown"
     assert reason.startswith(f"exception {code} (")
 
 
-def test_sent_and_no_answer_is_unknown_and_never_sent_again() -> None:
+def test_timed_out_write_is_unknown_and_not_retried() -> None:
     plc = Plc()
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.5)
         plc.silent = {1}
         result = await rig.command("d/t", 5)
-        assert (result.outcome.value, result.reason) == ("unknown", "sent, no answer in time")
+        assert (result.outcome.value, result.reason) == ("unknown", "sent, but the response timed out")
         plc.silent = set()
         await asyncio.sleep(60)
         assert len(plc.requests(6)) == 1
@@ -213,17 +213,17 @@ def test_sent_and_no_answer_is_unknown_and_never_sent_again() -> None:
     driven(SITE % ("", "1s", "", "t: {at: 'hr:0', type: uint16, write: {}}"), script, plc=plc)
 
 
-def test_not_sent_before_its_deadline_is_expired_and_never_sent() -> None:
+def test_write_queued_past_its_deadline_expires_and_is_never_sent() -> None:
     plc = Plc()
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.5)
         plc.silent = {1}
-        await asyncio.sleep(0.55)  # a read is under way and will time out
+        await asyncio.sleep(0.55)  # a read is in flight and will time out
         result = await rig.command("d/t", 5, within_s=0.1)
         assert (result.outcome.value, result.reason) == (
             "expired",
-            "its time ran out while it waited for the link",
+            "the command expired while queued for the link",
         )
         plc.silent = set()
         await asyncio.sleep(60)
@@ -232,15 +232,15 @@ def test_not_sent_before_its_deadline_is_expired_and_never_sent() -> None:
     driven(SITE % ("", "1s", "", "t: {at: 'hr:0', type: uint16, write: {}}"), script, plc=plc)
 
 
-def test_sent_when_the_link_goes_down_is_unknown() -> None:
+def test_link_loss_after_sending_has_unknown_outcome() -> None:
     def reset(device: Plc, request: Request) -> bytes:
         asyncio.get_running_loop().call_soon(device.network.wire.reset)
         return b""
 
-    assert ask(1, reply=reset)[:2] == ("unknown", "sent, the link went down before the answer")
+    assert ask(1, reply=reset)[:2] == ("unknown", "sent, but the link went down before the response arrived")
 
 
-def test_while_the_link_is_down_it_is_rejected_at_once() -> None:
+def test_write_is_rejected_immediately_while_link_is_down() -> None:
     plc = Plc()
     plc.network.is_listening = False
 
@@ -248,28 +248,28 @@ def test_while_the_link_is_down_it_is_rejected_at_once() -> None:
         await asyncio.sleep(5.5)
         result = await rig.command("d/t", 5)
         assert result.outcome.value == "rejected"
-        assert result.reason == "link plc is down: connection refused: nothing listens there"
+        assert result.reason == "link plc is down: connection refused: nothing is listening on that port"
         plc.network.is_listening = True
         await asyncio.sleep(60)
         assert plc.requests(6) == []
         read_only = await rig.command("d/r", 5)
-        assert (read_only.outcome.value, read_only.reason) == ("rejected", "d/r cannot be written")
+        assert (read_only.outcome.value, read_only.reason) == ("rejected", "d/r is not writable")
 
     tags = "t: {at: 'hr:0', type: uint16, write: {}}, r: {at: 'hr:1', type: uint16}"
     driven(SITE % ("", "1s", "", tags), script, plc=plc)
 
 
-def test_a_wrong_answer_to_a_write_is_unknown() -> None:
-    def wrong(device: Plc, request: Request) -> bytes:
+def test_unexpected_response_to_a_write_has_unknown_outcome() -> None:
+    def wrong_reply(device: Plc, request: Request) -> bytes:
         return frame(request[0], 1, request[2][:-1] + b"\x63")
 
-    outcome, reason, _value = ask(1, reply=wrong)
+    outcome, reason, _value = ask(1, reply=wrong_reply)
     assert outcome == "unknown"
-    assert "wrong answer: found unit 1, 5 bytes 06 00 00 00 63, expected unit 1, 5 bytes" in reason
+    assert "unexpected response: found unit 1, 5 bytes 06 00 00 00 63, expected unit 1, 5 bytes" in reason
 
 
 @pytest.mark.parametrize("value", [70_000, -1, 1.5, "full", None])
-def test_what_the_register_cannot_hold_is_rejected_and_not_sent(value: object) -> None:
+def test_value_that_does_not_fit_is_rejected_and_not_sent(value: object) -> None:
     outcome, reason, _value = ask(value)
     assert outcome == "rejected"
     assert "expected" in reason
@@ -278,48 +278,48 @@ def test_what_the_register_cannot_hold_is_rejected_and_not_sent(value: object) -
 # --- read back ----------------------------------------------------------------------------------------------
 
 
-def test_read_back_and_equal_is_verified_and_sent_was_told_before() -> None:
-    told: list[str] = []
+def test_matching_read_back_is_verified_after_sent_is_reported() -> None:
+    events: list[str] = []
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.5)
-        result = await rig.command("d/t", 12.5, on_sent=lambda: told.append("sent"))
-        assert (result.outcome.value, result.value, told) == ("verified", 12.5, ["sent"])
+        result = await rig.command("d/t", 12.5, on_sent=lambda: events.append("sent"))
+        assert (result.outcome.value, result.value, events) == ("verified", 12.5, ["sent"])
 
     driven(SITE % ("", "1s", "", f"t: {{at: 'hr:0', type: float32, {VERIFIED}}}"), script)
 
 
-def test_a_device_that_takes_its_time_is_read_until_it_shows_the_value() -> None:
+def test_slow_device_is_read_back_until_the_value_matches() -> None:
     def slow(device: Plc, request: Request) -> bytes:
         if request[2][0] == 6:
-            words = struct.unpack(">HH", request[2][1:])
-            asyncio.get_running_loop().call_later(0.4, device.registers[1].__setitem__, *words)
+            address_and_value = struct.unpack(">HH", request[2][1:])
+            asyncio.get_running_loop().call_later(0.4, device.registers[1].__setitem__, *address_and_value)
             return frame(*request)
         return Plc.answer(device, request)
 
     assert ask(9, reply=slow, tag=f"at: 'hr:0', type: uint16, {VERIFIED}") == ("verified", "", 9)
 
 
-def test_read_back_and_different_is_unknown_with_both_values() -> None:
+def test_read_back_mismatch_is_unknown_and_reports_both_values() -> None:
     def forgets(device: Plc, request: Request) -> bytes:
         return frame(*request) if request[2][0] == 6 else Plc.answer(device, request)
 
     assert ask(9, reply=forgets, tag=f"at: 'hr:0', type: uint16, {VERIFIED}") == (
         "unknown",
-        "confirmed by the device, but it reads back 7, expected 9",
+        "confirmed by the device, but the read-back is 7, expected 9",
         7,
     )
 
 
-def test_not_readable_afterwards_is_unknown() -> None:
-    def one_way(device: Plc, request: Request) -> bytes:
+def test_failed_read_back_has_unknown_outcome() -> None:
+    def write_only(device: Plc, request: Request) -> bytes:
         if request[2][0] == 6:
             return frame(*request)
         return frame(request[0], 1, bytes((request[2][0] | 0x80, 4)))
 
-    outcome, reason, value = ask(9, reply=one_way, tag=f"at: 'hr:0', type: uint16, {VERIFIED}")
+    outcome, reason, value = ask(9, reply=write_only, tag=f"at: 'hr:0', type: uint16, {VERIFIED}")
     assert (outcome, value) == ("unknown", None)
-    assert reason.startswith("confirmed by the device, but it cannot be read back: exception 4")
+    assert reason.startswith("confirmed by the device, but the read-back failed: exception 4")
 
 
 @pytest.mark.parametrize("how", ["mask", "rmw"])
@@ -329,7 +329,7 @@ def test_a_bit_is_verified_by_that_bit_alone(how: str, value: bool) -> None:
     assert ask(value, tag=tag, device=f"bit_write: {how},") == ("verified", "", value)
 
 
-def test_a_read_that_fails_before_a_bit_is_changed_rejects_and_writes_nothing() -> None:
+def test_failed_read_in_rmw_rejects_and_writes_nothing() -> None:
     plc = Plc()
 
     async def script(rig: Rig) -> None:
@@ -337,7 +337,9 @@ def test_a_read_that_fails_before_a_bit_is_changed_rejects_and_writes_nothing() 
         plc.silent = {1}
         result = await rig.command("d/t", True)
         assert result.outcome.value == "rejected"
-        assert result.reason == "reading the register before changing it: sent, no answer in time"
+        assert (
+            result.reason == "cannot read the register before changing it: sent, but the response timed out"
+        )
         assert plc.requests(6, 16) == []
 
     driven(SITE % ("", "1s", "bit_write: rmw,", "t: {at: 'hr:0', bit: 1, write: {}}"), script, plc=plc)
@@ -353,11 +355,11 @@ def test_two_bits_of_one_register_written_at_once_are_both_written() -> None:
         await asyncio.sleep(0.5)
         for register in (7, 0xC007):
             is_on = register == 7
-            both = await asyncio.gather(rig.command("d/t", is_on), rig.command("d/u", is_on))
-            assert [result.outcome.value for result in both] == ["sent", "sent"]
+            results = await asyncio.gather(rig.command("d/t", is_on), rig.command("d/u", is_on))
+            assert [result.outcome.value for result in results] == ["sent", "sent"]
             assert plc.registers[1][0] == (0xC007 if is_on else 7)
         await asyncio.gather(rig.command("d/t", True), rig.command("d/w", 0), rig.command("d/u", True))
-        assert plc.registers[1][0] == 0x8000  # in the order they were asked for
+        assert plc.registers[1][0] == 0x8000  # in the order in which they were issued
 
     driven(SITE % (", max_in_flight: 4", "1s", "bit_write: rmw,", tags), script, plc=plc)
 
@@ -366,7 +368,7 @@ def test_two_bits_of_one_register_written_at_once_are_both_written() -> None:
 
 
 @pytest.mark.parametrize("depth", [1, 4])
-def test_a_command_waits_for_no_more_than_the_requests_under_way(depth: int) -> None:
+def test_command_waits_only_for_requests_in_flight(depth: int) -> None:
     plc = Plc(count=1000)
     plc.delay_s = 0.01
     many = "".join(f", b{n}: {{at: 'hr:{n * 20}', type: uint16}}" for n in range(1, 40))
@@ -378,13 +380,13 @@ def test_a_command_waits_for_no_more_than_the_requests_under_way(depth: int) -> 
             before = len(plc.asked)
             result = await rig.command("d/t", number)
             assert result.outcome.value == "sent"
-            place = next(n for n, (_at, _unit, pdu) in enumerate(plc.asked[before:]) if pdu[0] == 6)
-            assert place == 0  # the very next request on the wire
+            position = next(n for n, (_at, _unit, pdu) in enumerate(plc.asked[before:]) if pdu[0] == 6)
+            assert position == 0  # the very next request on the wire
 
     driven(SITE % (f", max_in_flight: {depth}", "continuous", "", tags), script, plc=plc)
 
 
-def test_more_commands_than_may_wait_are_rejected() -> None:
+def test_commands_beyond_the_queue_limit_are_rejected() -> None:
     plc = Plc()
     plc.delay_s = 0.4
 
@@ -393,7 +395,7 @@ def test_more_commands_than_may_wait_are_rejected() -> None:
         results = await asyncio.gather(*(rig.command("d/t", 1, within_s=1) for _ in range(300)))
         outcomes = [result.outcome.value for result in results]
         assert outcomes.count("rejected") >= 40
-        assert "256 requests wait on link plc already" in {result.reason for result in results}
+        assert "the queue of link plc is full (256 requests)" in {result.reason for result in results}
         assert set(outcomes) == {"sent", "expired", "rejected"}
 
     driven(SITE % ("", "1s", "", "t: {at: 'hr:0', type: uint16, write: {}}"), script, plc=plc)
@@ -403,23 +405,21 @@ SCALED = "at: 'hr:20', type: int16, scale: {power: 'hr:22'}, write: {min: 0, max
 
 
 @pytest.mark.parametrize(("factor", "value", "raw"), [(-2, 50.25, 5025), (0, 7, 7), (1, 120, 12)])
-def test_a_value_with_its_scale_factor_in_the_device_is_written_by_that_factor(
-    factor: int, value: float, raw: int
-) -> None:
-    plc_words: dict[int, int] = {}
+def test_write_uses_the_scale_factor_read_from_the_device(factor: int, value: float, raw: int) -> None:
+    registers: dict[int, int] = {}
 
     def reply(device: Plc, request: Request) -> bytes:
         device.registers[1][22] = factor & 0xFFFF
-        plc_words.update(device.registers[1])
-        said = Plc.answer(device, request)
-        plc_words.update(device.registers[1])
-        return said
+        registers.update(device.registers[1])
+        response = Plc.answer(device, request)
+        registers.update(device.registers[1])
+        return response
 
     assert ask(value, tag=SCALED, reply=reply) == ("verified", "", value)
-    assert plc_words[20] == raw
+    assert registers[20] == raw
 
 
-def test_a_scale_factor_that_is_none_or_unread_writes_nothing() -> None:
+def test_invalid_or_unreadable_scale_factor_writes_nothing() -> None:
     written = []
 
     def reply(device: Plc, request: Request) -> bytes:
@@ -431,7 +431,7 @@ def test_a_scale_factor_that_is_none_or_unread_writes_nothing() -> None:
     outcome, reason, _value = ask(5, tag=SCALED, reply=reply)
     assert (outcome, reason) == (
         "rejected",
-        "its scale factor is 0x8000, which is no power of ten from -10 to 10",
+        "the scale factor is 0x8000, which is not an exponent from -10 to 10",
     )
 
     def refuses(device: Plc, request: Request) -> bytes:
@@ -441,7 +441,7 @@ def test_a_scale_factor_that_is_none_or_unread_writes_nothing() -> None:
 
     outcome, reason, _value = ask(5, tag=SCALED, reply=refuses)
     assert outcome == "rejected"
-    assert reason.startswith("reading its scale factor: exception 4")
+    assert reason.startswith("cannot read the scale factor: exception 4")
     outcome, reason, _value = ask(5000, tag=SCALED, reply=reply)
     assert outcome == "rejected"
     assert written == []

@@ -1,4 +1,4 @@
-"""The gateway's alarms in memory: what `Alarms` promises, without an engine behind it."""
+"""An in-memory implementation of `Alarms`, without an alarm engine."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ SHELVED_NS_MAX = 8 * 3_600 * 10**9
 
 
 class AlarmList:
-    """`change` is what the process does; the others are what people do."""
+    """An alarm list. `change` simulates the process; the async methods are operator actions."""
 
     def __init__(self, *states: AlarmState, now_ns: Callable[[], int]) -> None:
-        self._states = {one.name: one for one in states}
+        self._states = {state.name: state for state in states}
         self._now_ns = now_ns
         self._told: list[Callable[[AlarmState], None]] = []
         self.sequence = 0
-        self.seen: list[tuple[str, str, str]] = []  # what, who, with which comment
+        self.seen: list[tuple[str, str, str]] = []  # (action, user, comment)
 
     def change(self, name: str, **changes: Any) -> AlarmState:
         self.sequence += 1
@@ -31,12 +31,12 @@ class AlarmList:
             self._states[name], changed_ns=self._now_ns(), sequence=self.sequence, **changes
         )
         self._states[name] = state
-        for told in self._told:
-            told(state)
+        for callback in self._told:
+            callback(state)
         return state
 
     def current(self) -> list[AlarmState]:
-        return [one for one in self._states.values() if one.is_retained or one.is_silenced]
+        return [state for state in self._states.values() if state.is_retained or state.is_silenced]
 
     def find(self, name: str) -> AlarmState | None:
         return self._states.get(name)
@@ -44,12 +44,12 @@ class AlarmList:
     def configured(self) -> list[AlarmState]:
         return list(self._states.values())
 
-    def subscribe(self, told: Callable[[AlarmState], None]) -> Callable[[], None]:
-        self._told.append(told)
-        return lambda: self._told.remove(told)
+    def subscribe(self, callback: Callable[[AlarmState], None]) -> Callable[[], None]:
+        self._told.append(callback)
+        return lambda: self._told.remove(callback)
 
-    def _do(self, what: str, name: str, by: str, comment: str, **changes: Any) -> str:
-        self.seen.append((what, by, comment))
+    def _do(self, action: str, name: str, by: str, comment: str, **changes: Any) -> str:
+        self.seen.append((action, by, comment))
         self.change(name, changed_by=by, **changes, **({"comment": comment} if comment else {}))
         return ""
 

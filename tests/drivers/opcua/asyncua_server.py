@@ -1,4 +1,6 @@
-"""asyncua's server on a free port of loopback: a machine with structures, methods and events of its own."""
+"""An asyncua server on a free loopback port that models a machine with custom structures,
+methods and events.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +13,16 @@ from tests.peers import require
 
 
 class Machine:
-    """What a test does to it."""
+    """A test's handle on the running server."""
 
     def __init__(self, server: Any, space: int) -> None:
         self.server = server
-        self.space = space  # the number of `urn:acme`
-        self.called: list[tuple[Any, ...]] = []  # arguments of methods
+        self.space = space  # namespace index of `urn:acme`
+        self.called: list[tuple[Any, ...]] = []  # arguments of each method call
         self.events: Any = None
 
     async def alarm(self, text: str, severity: int = 500) -> None:
-        """An event of the press, of a type of its own."""
+        """Trigger an event of the press's custom event type."""
         from asyncua import ua
 
         self.events.event.Message = ua.LocalizedText(text)
@@ -30,11 +32,11 @@ class Machine:
 
     @property
     def url(self) -> str:
-        """Without security."""
+        """The URL of the unsecured endpoint."""
         return f"opc.tcp://127.0.0.1:{self.server.bserver.port}"
 
     def node(self, name: str) -> Any:
-        """A variable or an object."""
+        """Return the variable or object node with this name."""
         from asyncua import ua
 
         return self.server.get_node(ua.NodeId(name, self.space))
@@ -42,7 +44,7 @@ class Machine:
 
 @asynccontextmanager
 async def machine() -> AsyncIterator[Machine]:
-    """Until the block ends."""
+    """Run the server for the duration of the block."""
     require("asyncua")
     from asyncua import Server, ua
 
@@ -51,10 +53,10 @@ async def machine() -> AsyncIterator[Machine]:
     await server.init()
     server.set_security_policy([ua.SecurityPolicyType.NoSecurity])
     server.set_endpoint("opc.tcp://127.0.0.1:0/")
-    made = Machine(server, await server.register_namespace("urn:acme"))
-    await _add_nodes(made)
+    instance = Machine(server, await server.register_namespace("urn:acme"))
+    await _add_nodes(instance)
     async with server:
-        yield made
+        yield instance
 
 
 async def _add_nodes(machine: Machine) -> None:
@@ -83,7 +85,7 @@ async def _add_nodes(machine: Machine) -> None:
         ],
     )
     await server.load_data_type_definitions()
-    own: Any = ua  # where it puts them
+    custom_types: Any = ua  # asyncua adds the generated classes to this module
     press = await server.nodes.objects.add_object(ua.NodeId("Press", space), "Press")
 
     async def add(name: str, value: Any, kind: Any = None) -> Any:
@@ -91,7 +93,7 @@ async def _add_nodes(machine: Machine) -> None:
         await node.set_writable()
         return node
 
-    pump = own.Pump(Speed=1.5, Mode=1, Limits=[own.Limits(0.1, 2.0)], Counts=[1, 2])
+    pump = custom_types.Pump(Speed=1.5, Mode=1, Limits=[custom_types.Limits(0.1, 2.0)], Counts=[1, 2])
     pump.Since = ua.uatypes.datetime(2027, 1, 15, 8)
     await add("Pump", pump)
     await add("Pumps", [pump, pump])
@@ -101,11 +103,11 @@ async def _add_nodes(machine: Machine) -> None:
     await add("Setpoint", 5.0)
     await add("Born", ua.uatypes.datetime(2027, 1, 15, 8))
 
-    def start(_parent: Any, *given: Any) -> Any:
-        machine.called.append(tuple(one.Value for one in given))
-        if given[0].Value > 100:
+    def start(_parent: Any, *inputs: Any) -> Any:
+        machine.called.append(tuple(variant.Value for variant in inputs))
+        if inputs[0].Value > 100:
             return ua.StatusCode(ua.StatusCodes.BadOutOfRange)
-        return [ua.Variant(given[0].Value * 2, ua.VariantType.Double), ua.Variant("running")]
+        return [ua.Variant(inputs[0].Value * 2, ua.VariantType.Double), ua.Variant("running")]
 
     arguments = [
         ua.Argument(Name="speed", DataType=ua.NodeId(ua.ObjectIds.Double), ValueRank=-1),
@@ -115,8 +117,8 @@ async def _add_nodes(machine: Machine) -> None:
         ua.NodeId("Start", space), "Start", start, arguments, [ua.VariantType.Double, ua.VariantType.String]
     )
 
-    def copy(_parent: Any, given: Any) -> Any:
-        return [given]
+    def copy(_parent: Any, value: Any) -> Any:
+        return [value]
 
     await press.add_method(ua.NodeId("Copy", space), "Copy", copy, [pump_type.nodeid], [pump_type.nodeid])
 
@@ -131,4 +133,4 @@ async def _add_nodes(machine: Machine) -> None:
     )
     machine.events = await server.get_event_generator(kind, server.nodes.server)
     machine.events.event.SourceNode, machine.events.event.SourceName = press.nodeid, "Press"
-    await server.historize_node_event(server.nodes.server)  # the only node whose events it keeps
+    await server.historize_node_event(server.nodes.server)  # the only node with an event history

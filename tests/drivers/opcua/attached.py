@@ -1,4 +1,4 @@
-"""A server and its clients without ports: time stands still until somebody moves it."""
+"""A server and its clients connected in memory, with a clock that tests advance manually."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ SECOND: Final = 1_000_000_000
 
 @cache
 def server_identity() -> Identity:
-    """Made once for all tests."""
+    """Return the server's identity, which is cached for all tests."""
     certificate = certificate_of("server", uri=SERVER_URI)
     thumbprint = certificate.fingerprint(hashes.SHA1())
     return Identity(der(certificate), key_of("server"), thumbprint, WALL_NS + 7000 * 86_400 * SECOND)
 
 
 class Clock:
-    """Moves when it is told to."""
+    """A clock that is advanced manually."""
 
     def __init__(self) -> None:
         self.now_ns = 0
@@ -48,7 +48,7 @@ class Clock:
 
 
 class Closing:
-    """No coroutine: a test need not wait for it."""
+    """An awaitable that is not a coroutine, so a test need not await it."""
 
     def __init__(self, connection: FakeConnection) -> None:
         self._connection = connection
@@ -59,14 +59,14 @@ class Closing:
 
 
 class FakeConnection:
-    """What a client's connection does on the way to the network."""
+    """A stand-in for a client's network connection."""
 
     def __init__(self, host: str) -> None:
         self.peer = Peer(host, 50_000)
         self.dropped = ""
 
     def wake(self) -> None:
-        """Whoever waits for answers asks for them."""
+        """Do nothing: tests poll for responses."""
 
     def drop(self, reason: str) -> None:
         self.dropped = self.dropped or reason
@@ -76,7 +76,7 @@ class FakeConnection:
 
 
 class AttachedServer:
-    """Its clients are attached with `connect`."""
+    """A server without a listener. Attach clients with `connect`."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class AttachedServer:
         clock: Any = None,
         **more: Any,
     ) -> None:
-        """`make(folder, *services, launch=…, clock=…)` has the server."""
+        """Create the server by calling `make(folder, *services, launch=…, clock=…)`."""
         self.clock = clock or Clock()
         self.tasks: list[Awaitable[None]] = []
         more = {"modes": tuple(SecurityMode)} | more
@@ -104,7 +104,7 @@ class AttachedServer:
         host: str = "10.0.0.5",
         **more: Any,
     ) -> AttachedClient:
-        """With an open channel."""
+        """Return a new client with an open secure channel."""
         certificate = certificate_of("server", uri=SERVER_URI)
         client = ScriptedClient(policy_uri=policy_uri, mode=mode, server=certificate, **more)
         attached = AttachedClient(self, client, host)
@@ -112,7 +112,7 @@ class AttachedServer:
         return attached
 
     def finish(self) -> None:
-        """What was launched."""
+        """Run all launched tasks to completion."""
 
         async def all_of_them() -> None:
             tasks, self.tasks = self.tasks, []
@@ -123,7 +123,7 @@ class AttachedServer:
         asyncio.run(all_of_them())
 
     def pass_time(self, seconds: float) -> None:
-        """The server's timers are looked at in time."""
+        """Advance the clock, firing the server's timers as they become due."""
         end_ns = self.clock.now_ns + int(seconds * SECOND)
         while (due_ns := self.server.next_timer_ns()) is not None and due_ns <= end_ns:
             self.clock.now_ns = max(self.clock.now_ns + 1, due_ns)
@@ -140,33 +140,33 @@ class AttachedClient:
         self.link: Final = server.server.accept(self.connection)  # type: ignore[arg-type] # all that it needs
         self._server: Final = server
 
-    def say(self, *said: bytes) -> list[Any]:
-        """What the server answers at once."""
+    def say(self, *messages: bytes) -> list[Any]:
+        """Send messages and return the server's immediate responses."""
         now_ns = self._server.clock.now_ns
-        for one in said:
-            events = self.link.session.receive(one, now_ns)
+        for message in messages:
+            events = self.link.session.receive(message, now_ns)
             if events:
                 self.link.link_events(events)
         return self.heard()
 
     def heard(self) -> list[Any]:
-        """What the server said since."""
+        """Return the server's messages since the last call."""
         now_ns = self._server.clock.now_ns
         return self.client.take(b"".join(self.link.session.to_send(now_ns)), now_ns)
 
     def ask(self, request: Any) -> Any:
-        """The answer to one request; its status code where the service failed."""
-        answers = self.say(self.client.ask(request))
-        if not answers and self._server.tasks:
+        """Send a request and return its response, or the status code if the service failed."""
+        responses = self.say(self.client.ask(request))
+        if not responses and self._server.tasks:
             self._server.finish()
-            answers = self.heard()
-        if not answers:
-            raise GatewayError(f"no answer: {self.client.errors} {self.connection.dropped}")
-        (answer,) = answers
-        return answer.response_header.service_result or answer
+            responses = self.heard()
+        if not responses:
+            raise GatewayError(f"no response: {self.client.errors} {self.connection.dropped}")
+        (response,) = responses
+        return response.response_header.service_result or response
 
     def log_in(self, token: Any = None, **changes: Any) -> Any:
-        """With a session. The answer to ActivateSession."""
+        """Create and activate a session, and return the ActivateSession response."""
         created = self.ask(self.client.create_session(**changes))
         if isinstance(created, int):
             return created
@@ -174,5 +174,5 @@ class AttachedClient:
         return self.ask(self.client.activate_session(token))
 
     def leave(self) -> None:
-        """The connection is cut."""
+        """Drop the connection."""
         self.link.link_down("cut")

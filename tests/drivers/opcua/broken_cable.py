@@ -1,4 +1,4 @@
-"""A network on loopback between a client and a server: cut, silent or slow when a test says so."""
+"""A loopback TCP proxy between a client and a server that tests can cut, silence or slow down."""
 
 from __future__ import annotations
 
@@ -8,42 +8,42 @@ from contextlib import asynccontextmanager
 
 
 class Cable:
-    """Each connection to `url` goes on to the server."""
+    """A proxy that forwards each connection to `url` to the server."""
 
     def __init__(self, port: int) -> None:
-        self.port = port  # of the server
-        self.swallows = False  # nothing arrives, and nobody is told
+        self.port = port  # the server's port
+        self.swallows = False  # silently drop all data
         self.delay_s = 0.0
-        self.connections = 0  # ever
+        self.connections = 0  # total number accepted
         self.url = ""
         self._open: set[asyncio.StreamWriter] = set()
         self._tasks: set[asyncio.Task[None]] = set()
 
     def cut(self) -> None:
-        """Every connection is reset."""
+        """Reset every connection."""
         for writer in self._open:
             writer.transport.abort()
 
     async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """One connection."""
+        """Forward one connection in both directions."""
         self.connections += 1
         self._open.add(writer)
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
         try:
-            there, back = await asyncio.open_connection("127.0.0.1", self.port)
-            self._open.add(back)
+            server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.port)
+            self._open.add(server_writer)
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._pass_on(reader, back))
-                tasks.create_task(self._pass_on(there, writer))
+                tasks.create_task(self._pass_on(reader, server_writer))
+                tasks.create_task(self._pass_on(server_reader, writer))
         except* (OSError, asyncio.CancelledError):
             pass
         finally:
-            for one in [*self._open]:
-                if one is writer or one.transport.is_closing():
-                    one.transport.abort()
-                    self._open.discard(one)
+            for stream in [*self._open]:
+                if stream is writer or stream.transport.is_closing():
+                    stream.transport.abort()
+                    self._open.discard(stream)
             self._tasks.discard(task)
 
     async def _pass_on(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -55,7 +55,7 @@ class Cable:
         writer.close()
 
     async def close(self) -> None:
-        """Nothing is carried any more."""
+        """Close all connections and stop forwarding."""
         self.cut()
         for task in [*self._tasks]:
             task.cancel()
@@ -64,7 +64,7 @@ class Cable:
 
 @asynccontextmanager
 async def cable_to(port: int) -> AsyncIterator[Cable]:
-    """To a server on this port of loopback."""
+    """Yield a proxy to the server on this loopback port."""
     cable = Cable(port)
     server = await asyncio.start_server(cable.carry, "127.0.0.1", 0)
     cable.url = f"opc.tcp://127.0.0.1:{server.sockets[0].getsockname()[1]}"

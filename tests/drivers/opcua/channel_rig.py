@@ -14,14 +14,19 @@ from tests.drivers.opcua.scripted_client import WALL_NS, ScriptedClient, certifi
 
 
 class Security:
-    """Trusts everybody but a stranger."""
+    """A security provider that trusts only the test client's certificates."""
 
     def __init__(self, bits: int = 2048) -> None:
         self.bits = bits
 
     def envelope(self, policy_uri: str, certificate: bytes, thumbprint: bytes) -> RsaEnvelope:
         client = next(
-            (one for bits in (2048, 3072) if der(one := certificate_of("client", bits)) == certificate), None
+            (
+                candidate
+                for bits in (2048, 3072)
+                if der(candidate := certificate_of("client", bits)) == certificate
+            ),
+            None,
         )
         if client is None:
             raise ChannelError(StatusCode.BadCertificateUntrusted, "a stranger")
@@ -37,7 +42,7 @@ class Security:
 
 
 class Server:
-    """A channel and what it told its owner."""
+    """A server channel and the events that it has emitted."""
 
     def __init__(self, *, message_size_max: int = 1 << 20, bits: int = 2048) -> None:
         self.events: list[Any] = []

@@ -1,6 +1,6 @@
-"""CPU time of a received value: the gateway's client beside asyncua's own handler, at the same server.
+"""CPU time per received value: the gateway's client compared with asyncua's handler, against the same server.
 
-python -m tests.drivers.opcua.client_costs          both; each in a process of its own
+Run `python -m tests.drivers.opcua.client_costs` to measure both, each in its own process.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from tests.client.shown import Paper
 from tests.drivers.opcua.costs import running
 from tests.drivers.opcua.reading_client import reading
 
-POINTS = 1000  # that change every 100 ms
+POINTS = 1000  # each changes every 100 ms
 WINDOW_S = 4.0
 SETTLE_S = 1.0
-REQUEST = 500  # items
+REQUEST = 500  # monitored items per request
 
 
 class Counting:
-    """A sink that keeps nothing."""
+    """A sink that only counts values."""
 
     def __init__(self) -> None:
         self.count = 0
@@ -65,27 +65,27 @@ async def theirs(url: str, window_s: float) -> float:
 
 
 async def _measured(sink: Counting, window_s: float) -> float:
-    """µs of this process for each value."""
+    """Return this process's CPU time per value, in µs."""
     while sink.count < 5 * POINTS:  # noqa: ASYNC110 - there is nothing to wait on
         await asyncio.sleep(0.05)
     await asyncio.sleep(SETTLE_S)
-    before, begun_s = sink.count, time.process_time()
+    before, started_s = sink.count, time.process_time()
     await asyncio.sleep(window_s)
     while sink.count < before + 10 * POINTS:  # noqa: ASYNC110 - as above; on a busy machine
         await asyncio.sleep(0.05)
-    return (time.process_time() - begun_s) / (sink.count - before) * 1e6
+    return (time.process_time() - started_s) / (sink.count - before) * 1e6
 
 
 def measure_clients(window_s: float = WINDOW_S) -> tuple[float, float]:
-    """µs for each value: ours, and asyncua's."""
+    """Return the CPU time per value in µs for the gateway's client and for asyncua's."""
     with tempfile.TemporaryDirectory() as folder, running("ours", POINTS, folder) as (_, port):
 
-        def one(kind: str) -> float:
+        def measure_client(kind: str) -> float:
             command = [sys.executable, "-m", "tests.drivers.opcua.client_costs", kind]
             command += [f"opc.tcp://127.0.0.1:{port}/", str(window_s)]
             return float(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
 
-        return one("ours"), one("theirs")
+        return measure_client("ours"), measure_client("theirs")
 
 
 if __name__ == "__main__":

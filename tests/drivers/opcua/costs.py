@@ -1,6 +1,7 @@
-"""CPU time of a notification: our server beside asyncua's, asked by the same client.
+"""CPU time per notification: the gateway's server compared with asyncua's, using the same client.
 
-python -m tests.drivers.opcua.costs          a table; each server in a process of its own, values from memory
+Run `python -m tests.drivers.opcua.costs` to print a table. Each server runs in its own process and serves
+values from memory.
 """
 
 from __future__ import annotations
@@ -34,13 +35,13 @@ TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 class Cost(NamedTuple):
-    """What one server needed."""
+    """The measurement result for one server."""
 
     notifications: int
-    us: float  # CPU for each, beyond what it needs without clients
+    us: float  # CPU time per notification, above the load without clients
 
 
-# Servers, each until it is ended
+# Servers, which run until they are killed
 
 
 async def serve_ours(points: int, folder: Path) -> None:
@@ -49,7 +50,7 @@ async def serve_ours(points: int, folder: Path) -> None:
     text = f"{head}{tags}expose:\n  - {{link: mes, points: {{'*/*': {{}}}}}}\n".replace(
         "20ms", "100ms"
     ).replace("plant/Ramp", "*/*")
-    scans = [tuple(float(n + turn) for n in range(points)) for turn in range(7)]
+    scans = [tuple(float(n + cycle) for n in range(points)) for cycle in range(7)]
     async with live_plant(folder, text, lambda count: scans[count % 7], PERIOD_S) as server:
         say(server.listener.bound[1])
         await asyncio.Event().wait()
@@ -67,7 +68,7 @@ async def serve_asyncua(points: int, *, is_idle: bool = False) -> None:
     space = await server.register_namespace("urn:costs")
     nodes = []
     for n in range(points):
-        if n % 100 == 0:  # with all in one folder it would need minutes
+        if n % 100 == 0:  # adding all nodes to one folder would take minutes
             folder = await server.nodes.objects.add_object(space, f"part {n // 100}")
         node = await folder.add_variable(ua.NodeId(f"plant/t{n}", space), f"t{n}", 0.0)
         nodes.append(node.nodeid)
@@ -75,11 +76,11 @@ async def serve_asyncua(points: int, *, is_idle: bool = False) -> None:
         say(port)
         if is_idle:
             await asyncio.Event().wait()
-        turn, due_s = 0, time.monotonic()
+        cycle, due_s = 0, time.monotonic()
         while True:
-            turn += 1
+            cycle += 1
             for n, node in enumerate(nodes):
-                value = ua.DataValue(ua.Variant(float(n + turn), ua.VariantType.Double))
+                value = ua.DataValue(ua.Variant(float(n + cycle), ua.VariantType.Double))
                 await server.write_attribute_value(node, value)
             due_s = max(due_s + PERIOD_S, time.monotonic())
             await asyncio.sleep(due_s - time.monotonic())
@@ -94,16 +95,18 @@ def say(port: int) -> None:
 
 
 class CountingClient(ScriptedClient):
-    """Looks into what is published only as far as it must: else it would be the one that is measured."""
+    """A client that parses as little of each Publish response as possible, so that it is not
+    the bottleneck.
+    """
 
     def published(self, data: bytes) -> list[tuple[int, int, int]]:
-        """(subscription, sequence number, how many values) of each Publish response."""
+        """Return (subscription, sequence number, value count) for each Publish response."""
         bodies = [self.conversation.receive(chunk, 0) for chunk in self._reader.take(data)]
-        return [_published(one.body) for one in bodies if one is not None]
+        return [_published(message.body) for message in bodies if message is not None]
 
 
 def _published(body: bytes) -> tuple[int, int, int]:
-    """Part 4, 5.14.5.2, with an empty table of strings and one notification at most."""
+    """Parse a Publish response (Part 4, 5.14.5.2) with an empty string table and at most one notification."""
     at = 28
     subscription, available = struct.unpack_from("<Ii", body, at)
     at += 8 + 4 * max(available, 0) + 1
@@ -113,7 +116,7 @@ def _published(body: bytes) -> tuple[int, int, int]:
 
 
 class ConnectedClient:
-    """One connection with a session. Names of nodes are those of namespace `space`."""
+    """A connection with a session. Node names refer to namespace `space`."""
 
     def __init__(self, port: int, space: int, certificate: x509.Certificate | None = None) -> None:
         self.space = space
@@ -125,7 +128,7 @@ class ConnectedClient:
         self.wait(1)
         self.socket.sendall(self.client.open(lifetime_ms=3_600_000))
         self.wait(1)
-        # Longer than all clients of a measurement need to begin: until then the first ones are silent.
+        # The timeout must outlast the start-up of all clients, during which the first ones are idle.
         session = self.client.create_session(endpoint_url=self.url, requested_session_timeout=3_600_000.0)
         self.client.created(self.ask(session))
         identity = structures.AnonymousIdentityToken(policy_id="anonymous")
@@ -133,34 +136,34 @@ class ConnectedClient:
 
     def ask(self, request: Any) -> Any:
         self.socket.sendall(self.client.ask(request))
-        (answer,) = self.wait(1)
-        assert not answer.response_header.service_result, answer
-        return answer
+        (response,) = self.wait(1)
+        assert not response.response_header.service_result, response
+        return response
 
     def wait(self, count: int) -> list[Any]:
-        found: list[Any] = []
-        while len(found) < count:
+        messages: list[Any] = []
+        while len(messages) < count:
             data = self.socket.recv(1 << 20)
             assert data, self.client.errors
-            found += self.client.take(data)
-        return found
+            messages += self.client.take(data)
+        return messages
 
     def close(self) -> None:
-        """As clients do that come to an end, with all that they monitored."""
+        """Close the session, deleting its subscriptions, and then the connection."""
         request = structures.CloseSessionRequest(delete_subscriptions=True)
         self.socket.sendall(self.client.ask(request))
-        while not any(isinstance(one, structures.CloseSessionResponse) for one in self.wait(1)):
+        while not any(isinstance(message, structures.CloseSessionResponse) for message in self.wait(1)):
             pass
         self.socket.close()
 
     def read(self, names: Sequence[str]) -> Any:
-        """Their values, in one request."""
-        asked = [structures.ReadValueId(node_id=NodeId(self.space, one), attribute_id=13) for one in names]
-        return self.ask(structures.ReadRequest(nodes_to_read=asked, timestamps_to_return=2)).results
+        """Read the values of the named nodes in one request."""
+        nodes = [structures.ReadValueId(node_id=NodeId(self.space, name), attribute_id=13) for name in names]
+        return self.ask(structures.ReadRequest(nodes_to_read=nodes, timestamps_to_return=2)).results
 
 
 class Subscriber(ConnectedClient):
-    """One connection with one subscription, which counts."""
+    """A connection with one subscription that counts notifications."""
 
     def __init__(
         self,
@@ -171,10 +174,13 @@ class Subscriber(ConnectedClient):
         *,
         is_begun: bool = True,
     ) -> None:
-        """`is_begun`: False where nobody takes what comes before `begin`."""
+        """Create the subscription.
+
+        If `is_begun` is false, no Publish request is sent until `begin` is called.
+        """
         super().__init__(port, space, certificate)
         self.count = 0
-        made = self.ask(
+        created = self.ask(
             structures.CreateSubscriptionRequest(
                 requested_publishing_interval=PERIOD_S * 1000,
                 requested_lifetime_count=10_000,
@@ -195,15 +201,15 @@ class Subscriber(ConnectedClient):
             ]
             results = self.ask(
                 structures.CreateMonitoredItemsRequest(
-                    subscription_id=made.subscription_id, timestamps_to_return=2, items_to_create=items
+                    subscription_id=created.subscription_id, timestamps_to_return=2, items_to_create=items
                 )
             ).results
-            assert not any(one.status_code for one in results)
+            assert not any(result.status_code for result in results)
         if is_begun:
             self.begin()
 
     def begin(self) -> None:
-        """From now on the server has somebody to tell."""
+        """Send the initial Publish requests so that the server can deliver notifications."""
         for _ in range(3):
             self.publish()
 
@@ -212,14 +218,14 @@ class Subscriber(ConnectedClient):
         self.socket.sendall(self.client.ask(request))
 
     def take(self) -> None:
-        """What has come, without waiting."""
+        """Count and acknowledge the notifications received so far, without blocking."""
         self.socket.setblocking(False)
         try:
-            found = self.client.published(self.socket.recv(1 << 22))
+            published = self.client.published(self.socket.recv(1 << 22))
         except BlockingIOError:
-            found = []
+            published = []
         self.socket.settimeout(patience(10))
-        for subscription, sequence, count in found:
+        for subscription, sequence, count in published:
             self.count += count
             self.publish(
                 structures.SubscriptionAcknowledgement(subscription_id=subscription, sequence_number=sequence)
@@ -232,7 +238,7 @@ class Subscriber(ConnectedClient):
 def measure(
     kind: str, points: int, *, clients: int = 1, is_encrypted: bool = False, window_s: float = 3.0
 ) -> Cost:
-    """What notifications cost one server."""
+    """Measure the CPU time per notification for one server."""
     with tempfile.TemporaryDirectory() as folder, running(kind, points, folder) as (process, port):
         idle_s = cpu_while(process, window_s, [])
         certificate = None
@@ -245,11 +251,11 @@ def measure(
             Subscriber(port, 1 if kind == "ours" else 2, names, certificate) for _ in range(clients)
         ]
         cpu_while(process, 0.5, subscribers)
-        before = sum(one.count for one in subscribers)
+        before = sum(subscriber.count for subscriber in subscribers)
         busy_s = cpu_while(process, window_s, subscribers)
-        count = sum(one.count for one in subscribers) - before
-        for one in subscribers:
-            one.close()
+        count = sum(subscriber.count for subscriber in subscribers) - before
+        for subscriber in subscribers:
+            subscriber.close()
     return Cost(count, (busy_s - idle_s) / count * 1e6)
 
 
@@ -265,11 +271,11 @@ def running(kind: str, points: int, folder: str) -> Iterator[tuple[subprocess.Po
 
 
 def cpu_while(process: subprocess.Popen[str], window_s: float, subscribers: list[Subscriber]) -> float:
-    """Seconds of CPU in so many seconds of the clock."""
+    """Return the CPU seconds that the process uses in `window_s` seconds of wall time."""
     before_s, until_s = cpu_s(process.pid), time.monotonic() + window_s
     while time.monotonic() < until_s:
-        for one in subscribers:
-            one.take()
+        for subscriber in subscribers:
+            subscriber.take()
         time.sleep(0.01)
     return cpu_s(process.pid) - before_s
 
@@ -294,9 +300,9 @@ def main() -> None:
         ("ours", 10_000, 1, True),
     ):
         cost = measure(kind, points, clients=clients, is_encrypted=is_encrypted)
-        how = "encrypted" if is_encrypted else "policy None"
+        security = "encrypted" if is_encrypted else "policy None"
         sys.stdout.write(
-            f"{kind}, {points} items each 100 ms, {clients} clients, {how}: "
+            f"{kind}, {points} items every 100 ms, {clients} clients, {security}: "
             f"{cost.us:.2f} us for each of {cost.notifications} notifications\n"
         )
 

@@ -18,7 +18,9 @@ FIELDS = ("EventType", "SourceName", "Message", "Severity")
 
 def field(*names, kind=BASE, attribute=13):
     return structures.SimpleAttributeOperand(
-        type_definition_id=kind, browse_path=[QualifiedName(0, one) for one in names], attribute_id=attribute
+        type_definition_id=kind,
+        browse_path=[QualifiedName(0, name) for name in names],
+        attribute_id=attribute,
     )
 
 

@@ -21,7 +21,7 @@ from drivers.opcua.wire.values import (
     Variant,
 )
 
-LIKELY: dict[str, Any] = {  # so that requests get past the first look
+LIKELY: dict[str, Any] = {  # plausible values, so that requests pass initial validation
     "attribute_id": 13,
     "browse_direction": 0,
     "data_encoding": QualifiedName(0, None),
@@ -56,13 +56,13 @@ SESSION_REQUESTS = [
 
 
 def filled(name: str, dice: random.Random, depth: int = 0) -> Structure:
-    """A structure with something in every field."""
+    """Return a structure with random values in its fields."""
     definition = find_definition(name)
     assert definition is not None
     fields = {}
     for field in definition.fields:
         if field.type == "ViewDescription" or (field.type == "ByteString" and dice.random() < 0.8):
-            continue  # there are no views, and made-up continuation points lead nowhere
+            continue  # there are no views, and random continuation points are always invalid
         if field.name in LIKELY and dice.random() < 0.7:
             fields[field.name] = LIKELY[field.name]
             continue
@@ -71,14 +71,14 @@ def filled(name: str, dice: random.Random, depth: int = 0) -> Structure:
         else:
             value = dice.choice(values_of(field.type, min(depth, 3)))
         fields[field.name] = [value] * dice.choice((1, 1, 2, 3)) if field.is_array else value
-    made = getattr(structures, name)(**fields)
-    assert isinstance(made, Structure)
-    return made
+    structure = getattr(structures, name)(**fields)
+    assert isinstance(structure, Structure)
+    return structure
 
 
 @cache
 def values_of(kind: str, depth: int) -> list[Any]:
-    """Likely ones, that get past the first look."""
+    """Return plausible values of a type that pass initial validation."""
     names = (
         "press-1/temp", "press-1/sp", "press-1", "press-1/Write()", "press-1/ReadDiagnostics()", "/",
         ALARM, f"{ALARM}/ShelvingState", f"{ALARM}/AckedState/Id",
@@ -116,7 +116,7 @@ def values_of(kind: str, depth: int) -> list[Any]:
 
 @cache
 def messages() -> tuple[bytes, ...]:
-    """Of every request and response."""
+    """Return encoded samples of every request and response type."""
     dice = random.Random(4840)
     names = [name for name in names_by_encoding().values() if name.endswith(("Request", "Response"))]
     return tuple(structures.encode(filled(name, dice)) for name in names for _ in range(3))

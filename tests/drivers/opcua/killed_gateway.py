@@ -1,4 +1,4 @@
-"""A gateway in virtual time that is killed again and again: its journal loses what was not committed."""
+"""A gateway in virtual time that is killed repeatedly. Its journal loses uncommitted data each time."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class KilledGateway:
     """One link with a real journal in memory, and a state directory on the disk."""
 
     def __init__(self, folder: Path, tags: str, dice: Random) -> None:
-        self._causes: dict[tuple[int, int], Cause] = {}  # of batches, by epoch and number
+        self._causes: dict[tuple[int, int], Cause] = {}  # cause of each batch, by epoch and sequence number
         self.unread_history = folder / "client/opcua/press" / FILE
         self._folder = folder
         self.tags = tags
@@ -45,7 +45,7 @@ class KilledGateway:
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[ReadingClient]:
-        """Until the end of the block, which kills it."""
+        """Run the gateway, and kill it at the end of the block."""
         self._runs += 1
         sink = _JournalSink(self._causes)
         client = ReadingClient(self._folder, "10.0.0.30", self.tags, clock=LoopClock(), sink=sink)
@@ -56,31 +56,29 @@ class KilledGateway:
         try:
             yield client
             if task.done():
-                await task  # with its fault
+                await task  # raises its exception
         finally:
             sink.is_dead = True
-            for one in (task, committing):
-                one.cancel()
+            for pending in (task, committing):
+                pending.cancel()
             await asyncio.wait([task, committing])
             self._disk = self._disk.after_crash(self._dice.randrange(1 << 30))
 
     def kept(self, tag: str) -> list[tuple[Value, Cause]]:
-        """Good values that the journal has of a tag, in the order of recording."""
+        """Return a tag's good values from the journal, in recording order."""
         journal = Bench(self._disk, settings=SETTINGS, boot_id="the last").journal
-        found: list[tuple[Value, Cause]] = []
+        values: list[tuple[Value, Cause]] = []
         after = None
         while after != "":
-            question = Question(
-                wanted=_everything, from_ns=0, to_ns=1 << 62, limit=LIMIT_MAX, after=after or ""
-            )
-            page = drive(journal.historian().ask(question, RunningEpoch(1 << 62, 0)))
-            found += [
+            query = Question(wanted=_everything, from_ns=0, to_ns=1 << 62, limit=LIMIT_MAX, after=after or "")
+            page = drive(journal.historian().ask(query, RunningEpoch(1 << 62, 0)))
+            values += [
                 (row.value, self._causes[row.key[:2]])
                 for row in page.rows
                 if isinstance(row, Sample) and row.point.tag == tag and row.quality == GOOD
             ]
             after = page.after
-        return found
+        return values
 
 
 def _everything(_device: str, _tag: str) -> bool:
@@ -88,7 +86,7 @@ def _everything(_device: str, _tag: str) -> bool:
 
 
 class _JournalSink:
-    """As the hub, for one stream, with its history."""
+    """A stand-in for the hub, with one stream and its history."""
 
     journal: Any
 
@@ -109,11 +107,11 @@ class _JournalSink:
             await asyncio.sleep(COMMIT_S)
             self.journal.commit()
 
-    def ask(self, question: Question, *, done: Any, failed: Any) -> Any:
-        """As `PastValues.ask`."""
+    def ask(self, query: Question, *, done: Any, failed: Any) -> Any:
+        """Implement `PastValues.ask`."""
         self.journal.commit()
         page = drive(
-            self.journal.historian().ask(question, RunningEpoch(LoopClock().wall_ns(), self.journal.epoch))
+            self.journal.historian().ask(query, RunningEpoch(LoopClock().wall_ns(), self.journal.epoch))
         )
         asyncio.get_running_loop().call_soon(done, page)
         return lambda: None
@@ -128,7 +126,7 @@ class _JournalSink:
         return receipt
 
     def commit_soon(self) -> None:
-        """It is soon enough."""
+        """Do nothing: the periodic commit is frequent enough."""
 
     def is_blocked(self) -> bool:
         return False
@@ -141,10 +139,10 @@ class _JournalSink:
 
 
 class _Nobody:
-    """The receipt of what a dead gateway says."""
+    """The receipt for a batch that is put after the gateway was killed."""
 
     def is_committed(self) -> bool:
         return False
 
     def on_commit(self, callback: Any) -> None:
-        """It never comes."""
+        """Never call `callback`."""

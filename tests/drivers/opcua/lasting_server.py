@@ -24,7 +24,7 @@ class Subscription:
     def __init__(self, interval_ms: float, keep_alive_count: int) -> None:
         self.interval_ns = int(interval_ms * 1e6)
         self.keep_alive_ns = self.interval_ns * keep_alive_count
-        self.items: dict[int, tuple[int, str | None]] = {}  # by id: handle, and node unless it was deleted
+        self.items: dict[int, tuple[int, str | None]] = {}  # by id: client handle and node (None if deleted)
         self.queue: list[tuple[int, DataValue]] = []
         self.sequence = 1
         self.sent: dict[int, Any] = {}  # not acknowledged
@@ -47,7 +47,10 @@ class Subscription:
 
 
 class LastingServer(Server):
-    """`is_silent`: responses are lost. `cut()` resets the connection."""
+    """A server whose subscriptions outlive a connection.
+
+    `is_silent` drops responses, and `cut()` resets the connection.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -57,7 +60,7 @@ class LastingServer(Server):
         self.keeps_sessions = self.can_transfer = self.can_republish = True
         self.is_silent = False
         self.publish_limit = 100
-        self.publish_faults: list[int] = []  # for the next requests
+        self.publish_faults: list[int] = []  # status codes for the next Publish requests
         self.queue_max = 1 << 30
         self.sampling_min_ms = self.publishing_min_ms = 0.0
         self.refused: dict[str, int] = {}  # status of CreateMonitoredItems, by node
@@ -153,10 +156,10 @@ class LastingSession(Session):
             return DataValue(Variant(BuiltInType.DATE_TIME, self.server.started_ns))
         return super().read_one(node)
 
-    async def PublishRequest(self, asked: Any) -> Any:
+    async def PublishRequest(self, parameters: Any) -> Any:
         if self.server.publish_faults:
             raise ua.UaStatusCodeError(self.server.publish_faults.pop())
-        for acknowledged in asked.SubscriptionAcknowledgements:
+        for acknowledged in parameters.SubscriptionAcknowledgements:
             if subscription := self.server.subscriptions.get(acknowledged.SubscriptionId):
                 subscription.sent.pop(acknowledged.SequenceNumber, None)
         future = asyncio.get_running_loop().create_future()
@@ -165,69 +168,72 @@ class LastingSession(Session):
             self.answer(ua.UaStatusCodeError(StatusCode.BadTooManyPublishRequests))
         return await future
 
-    def RepublishRequest(self, asked: Any) -> Any:
-        message = self.server.subscriptions[asked.SubscriptionId].sent.get(asked.RetransmitSequenceNumber)
+    def RepublishRequest(self, parameters: Any) -> Any:
+        message = self.server.subscriptions[parameters.SubscriptionId].sent.get(
+            parameters.RetransmitSequenceNumber
+        )
         if message is None or not self.server.can_republish:
             raise ua.UaStatusCodeError(StatusCode.BadMessageNotAvailable)
         return structures.RepublishResponse(notification_message=message)
 
-    def statuses(self, asked: Any) -> list[int]:
-        known = self.server.subscriptions
+    def statuses(self, parameters: Any) -> list[int]:
+        subscriptions = self.server.subscriptions
         return [
-            0 if number in known else StatusCode.BadSubscriptionIdInvalid for number in asked.SubscriptionIds
+            0 if number in subscriptions else StatusCode.BadSubscriptionIdInvalid
+            for number in parameters.SubscriptionIds
         ]
 
-    def SetPublishingModeRequest(self, asked: Any) -> Any:
-        return structures.SetPublishingModeResponse(results=self.statuses(asked))
+    def SetPublishingModeRequest(self, parameters: Any) -> Any:
+        return structures.SetPublishingModeResponse(results=self.statuses(parameters))
 
-    def TransferSubscriptionsRequest(self, asked: Any) -> Any:
+    def TransferSubscriptionsRequest(self, parameters: Any) -> Any:
         if not self.server.can_transfer:
             raise ua.UaStatusCodeError(StatusCode.BadServiceUnsupported)
-        results = [structures.TransferResult(status_code=status) for status in self.statuses(asked)]
+        results = [structures.TransferResult(status_code=status) for status in self.statuses(parameters)]
         return structures.TransferSubscriptionsResponse(results=results)
 
-    def DeleteSubscriptionsRequest(self, asked: Any) -> Any:
-        results = self.statuses(asked)
-        for number in asked.SubscriptionIds:
+    def DeleteSubscriptionsRequest(self, parameters: Any) -> Any:
+        results = self.statuses(parameters)
+        for number in parameters.SubscriptionIds:
             self.server.subscriptions.pop(number, None)
         return structures.DeleteSubscriptionsResponse(results=results)
 
-    def CreateSubscriptionRequest(self, asked: Any) -> Any:
+    def CreateSubscriptionRequest(self, parameters: Any) -> Any:
         number = next(self.server.ids)
-        interval_ms = max(asked.RequestedPublishingInterval, self.server.publishing_min_ms)
-        self.server.subscriptions[number] = Subscription(interval_ms, asked.RequestedMaxKeepAliveCount)
+        interval_ms = max(parameters.RequestedPublishingInterval, self.server.publishing_min_ms)
+        self.server.subscriptions[number] = Subscription(interval_ms, parameters.RequestedMaxKeepAliveCount)
         return structures.CreateSubscriptionResponse(
             subscription_id=number,
             revised_publishing_interval=interval_ms,
-            revised_max_keep_alive_count=asked.RequestedMaxKeepAliveCount,
+            revised_max_keep_alive_count=parameters.RequestedMaxKeepAliveCount,
         )
 
-    def CreateMonitoredItemsRequest(self, asked: Any) -> Any:
-        server, subscription = self.server, self.server.subscriptions[asked.SubscriptionId]
+    def CreateMonitoredItemsRequest(self, parameters: Any) -> Any:
+        server, subscription = self.server, self.server.subscriptions[parameters.SubscriptionId]
         results = []
-        for item in asked.ItemsToCreate:
-            name, wanted = item.ItemToMonitor.NodeId.Identifier, item.RequestedParameters
+        for item in parameters.ItemsToCreate:
+            name, requested = item.ItemToMonitor.NodeId.Identifier, item.RequestedParameters
             result = structures.MonitoredItemCreateResult(
                 status_code=server.refused.get(name, 0),
                 monitored_item_id=next(server.ids),
-                revised_sampling_interval=max(wanted.SamplingInterval, server.sampling_min_ms),
-                revised_queue_size=min(wanted.QueueSize, server.queue_max),
+                revised_sampling_interval=max(requested.SamplingInterval, server.sampling_min_ms),
+                revised_queue_size=min(requested.QueueSize, server.queue_max),
             )
             if not result.status_code:
-                subscription.items[result.monitored_item_id] = wanted.ClientHandle, name
-                subscription.queue.append((wanted.ClientHandle, server.value(NodeId(1, name))))
+                subscription.items[result.monitored_item_id] = requested.ClientHandle, name
+                subscription.queue.append((requested.ClientHandle, server.value(NodeId(1, name))))
             results.append(result)
         return structures.CreateMonitoredItemsResponse(results=results)
 
-    def DeleteMonitoredItemsRequest(self, asked: Any) -> Any:
-        for item_id in asked.MonitoredItemIds:
-            del self.server.subscriptions[asked.SubscriptionId].items[item_id]
-        return structures.DeleteMonitoredItemsResponse(results=[0] * len(asked.MonitoredItemIds))
+    def DeleteMonitoredItemsRequest(self, parameters: Any) -> Any:
+        for item_id in parameters.MonitoredItemIds:
+            del self.server.subscriptions[parameters.SubscriptionId].items[item_id]
+        return structures.DeleteMonitoredItemsResponse(results=[0] * len(parameters.MonitoredItemIds))
 
-    def WriteRequest(self, asked: Any) -> Any:
+    def WriteRequest(self, parameters: Any) -> Any:
         if self.server.write_fault:
             raise ua.UaStatusCodeError(self.server.write_fault)
         return structures.WriteResponse(results=[self.server.write_status])
 
-    def CallRequest(self, asked: Any) -> Any:
+    def CallRequest(self, parameters: Any) -> Any:
         return structures.CallResponse(results=[structures.CallMethodResult(self.server.write_status)])

@@ -1,4 +1,4 @@
-"""A server from a configuration on a real port, whose points are read all the time, for strangers."""
+"""A configured server on a real port, with continuously updated points, for third-party clients."""
 
 from __future__ import annotations
 
@@ -56,9 +56,10 @@ expose:
 
 
 def _journal(layout: Layout, clock: SystemClock) -> Bench:
-    """A real one, on a disk in memory."""
+    """Return a real journal on an in-memory file system."""
     lanes = (Priority.NORMAL, Priority.ALARM)
-    bench = Bench(FaultyFileSystem(), clock=clock, lanes=lanes, layouts=(layout,))  # type: ignore[arg-type]  # any clock
+    # any clock
+    bench = Bench(FaultyFileSystem(), clock=clock, lanes=lanes, layouts=(layout,))  # type: ignore[arg-type]
     for lane in bench.journal._each_lane:
         lane.keeps_history = True
     return bench
@@ -74,7 +75,7 @@ async def live_plant(
     has_journal: bool = False,
     commands: Commands | None = None,
 ) -> AsyncIterator[OpcUaServer]:
-    """Its only layout is read each `period_s`. `client` of `scripted_client` is trusted."""
+    """Run a server whose only layout is updated every `period_s`. It trusts `client` of `scripted_client`."""
     (folder / "pki" / "trusted").mkdir(parents=True)
     (folder / "pki" / "trusted" / "client.der").write_bytes(der(certificate_of("client")))
     (folder / "gateway.yaml").write_text(text)
@@ -114,7 +115,7 @@ async def live_plant(
         server.bind(image.snapshot)
         running = [tasks.create_task(server.run()), tasks.create_task(read())]
         while server.listener.bound is None and not running[0].done():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)  # what is looked at has no event
+            await asyncio.sleep(0.005)  # there is no event to wait on
         yield server
         for task in running:
             task.cancel()

@@ -16,7 +16,10 @@ from tests.peers import PORT_TRIES, require
 
 @asynccontextmanager
 async def node_server(folder: Path, *user: str, sessions_max: int = 100) -> AsyncIterator[int]:
-    """Its port. `user`: a name and a password, or anybody may log in."""
+    """Run the server and yield its port.
+
+    `user` is a name and password; without it, anonymous login is allowed.
+    """
     peer = require("node-opcua")
     for _ in range(PORT_TRIES):
         port = free_port()
@@ -37,7 +40,7 @@ async def node_server(folder: Path, *user: str, sessions_max: int = 100) -> Asyn
                 yield port
                 return
         finally:
-            node.stdin.close()  # killed, it would leave a lock on its certificates
+            node.stdin.close()  # killing it would leave a lock on its certificates
             with suppress(TimeoutError):
                 await within(5, node.wait())
             if node.returncode is None:

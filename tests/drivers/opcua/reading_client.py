@@ -1,4 +1,4 @@
-"""The client from a configuration, reading a server on a real port."""
+"""The OPC UA client, built from a configuration, reading a server on a real port."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ QUICK = "timeout: 1s\n    keep_alive: 200ms\n    reconnect: {min: 10ms, max: 100
 
 
 class ReadingClient:
-    """One link that runs, and what its points show."""
+    """A running link and the current state of its points."""
 
     def __init__(
         self,
@@ -46,28 +46,28 @@ class ReadingClient:
         sink: Any = None,
         waits: str = QUICK,
     ) -> None:
-        """`waits`: keys of the link that say how long it waits; none for what users get."""
+        """Create the link. `waits` holds its timeout settings; pass an empty string for the defaults."""
         self.folder = folder / "client"
         self.folder.mkdir(exist_ok=True)
         (self.folder / "gateway.yaml").write_text(SITE.format(url=url, tags=tags, more=more, waits=waits))
         compiled = compile_site(load(self.folder, kinds()))
         assert not compiled.links["press"].problems
-        self.shown = Shown()  # nothing, where a test has a sink of its own
+        self.shown = Shown()  # stays empty if the test passes its own sink
         self.parts: Any = compiled.links["press"]
         self.driver: Any = self.parts.make_driver(sink=sink or self.shown, clock=clock or SystemClock())
         self.driver.store_in(self.folder)
 
     @property
     def trusted(self) -> Path:
-        """Certificates of servers."""
+        """The directory of trusted server certificates."""
         return self.folder / "opcua" / "press" / "trusted"
 
     def value(self, tag: str) -> Any:
-        """What it shows now."""
+        """Return a tag's current value and quality."""
         return self.shown.points.get(f"d/{tag}")
 
     async def until(self, condition: Callable[[], object], seconds: float = 10) -> None:
-        """Wait for it; the message of a failure has all that is known."""
+        """Wait for `condition`. On timeout, fail with the points and the driver's report."""
         try:
             async with asyncio.timeout(patience(seconds)):
                 while not condition():  # noqa: ASYNC110 - there is nothing to wait on
@@ -77,7 +77,7 @@ class ReadingClient:
             raise AssertionError(f"{self.shown.points} {report} {[*report.devices]}") from None
 
     def write(self, tag: str, value: Any) -> Awaitable[CommandResult]:
-        """As the gateway sends a command."""
+        """Execute a write command as the gateway does."""
         command = Command(
             id="c",
             device="d",
@@ -93,8 +93,8 @@ class ReadingClient:
 
 @asynccontextmanager
 async def reading(*args: Any, **more: Any) -> AsyncIterator[ReadingClient]:
-    """Until the block ends; a fault of the driver is one of the test."""
-    if "clock" not in more:  # real seconds
+    """Run a client for the duration of the block. An exception in the driver fails the test."""
+    if "clock" not in more:  # real time
         more.setdefault("waits", QUICK.replace("1s", f"{2 * slowness():.0f}s"))
     client = ReadingClient(*args, **more)
     async with asyncio.TaskGroup() as tasks:

@@ -1,4 +1,4 @@
-"""The server on a real port, with one service and without a gateway around it: for strangers that connect."""
+"""The server on a real port, with one service and no surrounding gateway, for third-party clients."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ USER: Final = ("operator", "öffne dich")
 
 
 class Reading:
-    """Every node has the same value."""
+    """A Read service that returns the same value for every node."""
 
     def __init__(self) -> None:
         self.services = {structures.ReadRequest: self.read}
-        self.sessions: list[Session] = []  # those that read something
+        self.sessions: list[Session] = []  # sessions that have sent a Read request
         self.closed: list[tuple[Session, bool]] = []
 
     def read(self, session: Session, request: structures.ReadRequest, now_ns: int) -> structures.ReadResponse:
@@ -55,12 +55,15 @@ class Reading:
         return None
 
     def tick(self, monotonic_ns: int) -> None:
-        """Never due."""
+        """Do nothing: this service has no timers."""
 
 
 @cache
 def users_file() -> bytes:
-    """One with a password and one with a certificate; made once, as it takes long on purpose."""
+    """Return a users file with a password user and a certificate user.
+
+    It is cached because password hashing is slow.
+    """
     with TemporaryDirectory() as folder:
         users = UserStore(Path(folder))
         users.add(USER[0], Role.OPERATOR, USER[1])
@@ -77,7 +80,7 @@ def make_server(
     anonymous: Role | None = Role.VIEWER,
     **more: Any,
 ) -> OpcUaServer:
-    """On any free port of loopback. `client` and `user` of `scripted_client` are trusted."""
+    """Create a server for any free loopback port. It trusts `client` and `user` of `scripted_client`."""
     trusted = folder / FOLDER / "mes" / "trusted"
     trusted.mkdir(parents=True, exist_ok=True)
     (trusted / "client.der").write_bytes(der(certificate_of("client")))
@@ -103,7 +106,7 @@ def make_server(
 
 
 class Nodes:
-    """What the server needs of `PointServices`."""
+    """The part of `PointServices` that the server needs."""
 
     points = 1
 
@@ -112,22 +115,22 @@ class Nodes:
         self.diagnostics = Diagnostics(lambda: Subscriptions(SubscriptionLimits()), SystemClock())
 
     def bind(self, look: Any) -> None:
-        """Its values need no image."""
+        """Do nothing: the values need no process image."""
 
     def adapt(self, parts: Any) -> None:
-        """Never reloaded."""
+        """Do nothing: the stub is never reloaded."""
 
-    def tell_refusals(self, refused: Any) -> None:
-        """It writes nothing."""
+    def tell_refusals(self, callback: Any) -> None:
+        """Do nothing: the stub handles no writes."""
 
-    def tell_timers(self, look: Any) -> None:
-        """Nothing of it is due by itself."""
+    def tell_timers(self, callback: Any) -> None:
+        """Do nothing: the stub has no timers."""
 
     def close(self) -> None:
-        """Nothing waits."""
+        """Do nothing: the stub has no pending requests."""
 
     def warn(self, text: str) -> None:
-        """Nobody is told."""
+        """Discard the warning."""
 
     def subscribers(self) -> set[object]:
         return set()
@@ -140,7 +143,7 @@ class Nodes:
 async def running(
     folder: Path, *services: Any, modes: Sequence[SecurityMode] = tuple(SecurityMode), **more: Any
 ) -> AsyncIterator[OpcUaServer]:
-    """Until the block ends."""
+    """Run a server for the duration of the block."""
     async with asyncio.TaskGroup() as tasks:
 
         def launch(_name: str, work: Coroutine[Any, Any, None]) -> None:
@@ -154,5 +157,5 @@ async def running(
 
 
 def url_of(server: OpcUaServer) -> str:
-    """Where it listens."""
+    """Return the URL on which the server listens."""
     return f"opc.tcp://{server.listener.address}/"

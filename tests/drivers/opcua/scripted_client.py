@@ -1,4 +1,4 @@
-"""A client without I/O for tests: it says what it is told to, also what no client should."""
+"""A scripted client without I/O, which can also send invalid messages."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ WALL_NS: Final = int(datetime.datetime(2026, 5, 1, tzinfo=datetime.UTC).timestam
 
 
 def key_of(name: str, bits: int = 2048) -> rsa.RSAPrivateKey:
-    """One for each name, made once for all tests."""
+    """Return the private key for a name, cached for all tests."""
     return _key_of(name, bits)
 
 
@@ -47,7 +47,7 @@ def _key_of(_name: str, bits: int) -> rsa.RSAPrivateKey:
 
 
 def certificate_of(name: str, bits: int = 2048, uri: str = CLIENT_URI) -> x509.Certificate:
-    """Of this key."""
+    """Return the certificate for the key with this name."""
     return _certificate_of(name, bits, uri)
 
 
@@ -57,12 +57,12 @@ def _certificate_of(name: str, bits: int, uri: str) -> x509.Certificate:
 
 
 def der(certificate: x509.Certificate) -> bytes:
-    """As it travels."""
+    """Return the certificate in DER encoding."""
     return certificate.public_bytes(serialization.Encoding.DER)
 
 
 class ScriptedClient:
-    """Its methods return octets for the server; `take` returns what the server's octets say."""
+    """A client whose methods return the bytes to send. `take` decodes the bytes from the server."""
 
     def __init__(
         self,
@@ -79,10 +79,10 @@ class ScriptedClient:
         self.key = key_of(name, bits)
         self.certificate = certificate_of(name, bits)
         self.conversation = Conversation(message_size_max=16 << 20, chunks_max=10_000)
-        self.errors: list[str] = []  # what ERR said
-        self.token = NULL_NODE_ID  # of the session
+        self.errors: list[str] = []  # texts of received ERR messages
+        self.token = NULL_NODE_ID  # the session's authentication token
         self.server_nonce = b""
-        self.lifetime_ms = 0  # as the server revised it
+        self.lifetime_ms = 0  # as revised by the server
         self._reader = ChunkReader(65_535)
         self._nonce = b""
         self._count = 0
@@ -103,7 +103,7 @@ class ScriptedClient:
         return Hello(sizes, url).encode()
 
     def open(self, *, renew: bool = False, lifetime_ms: int = 60_000, **changes: Any) -> bytes:
-        """OpenSecureChannel; `changes` of its fields."""
+        """Encode an OpenSecureChannel request. `changes` overrides its fields."""
         self._count += 1
         self._nonce = bytes((self._count,)) * NONCE_SIZE
         fields = {
@@ -117,7 +117,7 @@ class ScriptedClient:
         return self.conversation.send_open(self._count, body, self.policy_uri, self.envelope)
 
     def ask(self, request: Any) -> bytes:
-        """A request of any service, with the session's token."""
+        """Encode a request for any service, with the session's token."""
         self._count += 1
         request.request_header.request_handle = self._count
         if request.request_header.authentication_token == NULL_NODE_ID:
@@ -125,7 +125,7 @@ class ScriptedClient:
         return self.ask_raw(structures.encode(request))
 
     def ask_raw(self, body: bytes) -> bytes:
-        """Any octets as a message."""
+        """Encode arbitrary bytes as a message."""
         self._count += 1
         return b"".join(self.conversation.send(MESSAGE, self._count, body))
 
@@ -135,35 +135,35 @@ class ScriptedClient:
         )
 
     def take(self, data: bytes, now_ns: int = 0) -> list[Any]:
-        """Responses, and the Acknowledge."""
-        found: list[Any] = []
+        """Decode the server's bytes and return the responses and any Acknowledge message."""
+        messages: list[Any] = []
         for chunk in self._reader.take(data):
             if chunk[:3] == ERROR:
                 self.errors.append(error_of(chunk))
             elif chunk[:3] == ACKNOWLEDGE:
-                found.append(Acknowledge.decode(chunk))
-                self.conversation.send_chunk_size = found[-1].sizes.receive_buffer
+                messages.append(Acknowledge.decode(chunk))
+                self.conversation.send_chunk_size = messages[-1].sizes.receive_buffer
             elif chunk[:3] == OPEN:
-                found.append(self._opened(chunk, now_ns))
+                messages.append(self._opened(chunk, now_ns))
             else:
                 message = self.conversation.receive(chunk, now_ns)
                 if message is not None:
-                    found.append(structures.decode(message.body))
-        return found
+                    messages.append(structures.decode(message.body))
+        return messages
 
     def _opened(self, chunk: bytes, now_ns: int) -> Structure:
         message = self.conversation.receive_open(chunk, open_header(chunk), self.envelope)
         response = structures.decode(message.body)
         assert isinstance(response, structures.OpenSecureChannelResponse)
-        given, envelope = response.security_token, self.envelope
+        security_token, envelope = response.security_token, self.envelope
         sending = receiving = None
         if envelope is not None:
-            theirs = response.server_nonce or b""
-            sending = DerivedKeys(envelope.policy, secret=theirs, seed=self._nonce)
-            receiving = DerivedKeys(envelope.policy, secret=self._nonce, seed=theirs)
-        self.conversation.channel_id = given.channel_id
-        self.lifetime_ms = given.revised_lifetime
-        token = Token(given.token_id, self.mode, sending, receiving, 1 << 62)
+            server_nonce = response.server_nonce or b""
+            sending = DerivedKeys(envelope.policy, secret=server_nonce, seed=self._nonce)
+            receiving = DerivedKeys(envelope.policy, secret=self._nonce, seed=server_nonce)
+        self.conversation.channel_id = security_token.channel_id
+        self.lifetime_ms = security_token.revised_lifetime
+        token = Token(security_token.token_id, self.mode, sending, receiving, 1 << 62)
         self.conversation.add_token(token, use_now=True, now_ns=now_ns)
         return response
 
@@ -181,7 +181,7 @@ class ScriptedClient:
         return structures.CreateSessionRequest(**(fields | changes))
 
     def created(self, response: structures.CreateSessionResponse) -> None:
-        """Its token and nonce are used from now on."""
+        """Use the response's token and nonce from now on."""
         self.token = response.authentication_token
         self.server_nonce = response.server_nonce or b""
 
@@ -194,8 +194,11 @@ class ScriptedClient:
         return structures.ActivateSessionRequest(client_signature=signature, user_identity_token=token)
 
 
-def talk(client: ScriptedClient, server: Any, *said: bytes, now_ns: int = 0) -> list[Any]:
-    """What a `ServerChannel` answers, as the client understands it; its events are in `server.events`."""
-    for one in said:
-        server.events += server.channel.receive(one, now_ns)
+def talk(client: ScriptedClient, server: Any, *messages: bytes, now_ns: int = 0) -> list[Any]:
+    """Send messages to a `ServerChannel` and return its decoded responses.
+
+    Its events go to `server.events`.
+    """
+    for message in messages:
+        server.events += server.channel.receive(message, now_ns)
     return client.take(b"".join(server.channel.to_send(now_ns)), now_ns)

@@ -1,4 +1,7 @@
-"""A server by script for our client, in virtual time: tests change what it says, and it needs no channel."""
+"""A scripted server for the gateway's client.
+
+It runs in virtual time, needs no channel, and tests control its responses.
+"""
 
 from __future__ import annotations
 
@@ -32,26 +35,26 @@ Script = Callable[[ReadingClient, "Server"], Awaitable[None]]
 
 
 def number(value: float, status: int = 0) -> DataValue:
-    """As a server has it."""
+    """Return a Double as a DataValue."""
     return DataValue(Variant(BuiltInType.DOUBLE, value), status, None, None)
 
 
 class Server:
-    """All sessions; a test changes what it says."""
+    """The state shared by all sessions. Tests modify it to change the responses."""
 
     def __init__(self) -> None:
         self.is_there = True
         self.unknown: set[str] = set()
         self.values: dict[str, DataValue] = {}
-        self.items_max = 1 << 30  # in all
-        self.request_max = 1 << 30  # in one request, of which it says nothing
-        self.limits: dict[int, int] = {}  # that it names: by the number of their nodes
-        self.mute: set[int] = set()  # subscriptions that it forgot
+        self.items_max = 1 << 30  # total limit on monitored items
+        self.request_max = 1 << 30  # operations per request; this limit is not advertised
+        self.limits: dict[int, int] = {}  # advertised limits, by numeric node id
+        self.mute: set[int] = set()  # subscriptions that no longer publish
         self.names = NAMES
         self.has_deadbands = True
-        self.page: list[DataValue] = []  # of each node's history; it never ends
-        self.history: list[DataValue] = []  # of each node; page by page, a second for each
-        self.dice: Random | None = None  # spoils answers
+        self.page: list[DataValue] = []  # an endlessly repeated history page, for every node
+        self.history: list[DataValue] = []  # the history of every node; each page takes a second
+        self.dice: Random | None = None  # if set, corrupts responses at random
         self.opened = self.tries = self.open_now = self.at_once = 0
         self.requests: list[Any] = []
         self.session: Session | None = None
@@ -79,7 +82,7 @@ class Server:
 
 
 class Session(ServerSession):
-    """Answers as a server would, without a channel."""
+    """A session that responds like a server, without a channel."""
 
     TIMEOUT_MS = 60_000
 
@@ -97,20 +100,22 @@ class Session(ServerSession):
         name = type(request).__name__
         await asyncio.sleep(1 if name == "HistoryReadRequest" and self.server.history else 0.001)
         self.server.requests.append(request)
-        answer = getattr(self, name)(getattr(request, "Parameters", None))
-        answer = await answer if name == "PublishRequest" else answer
+        response = getattr(self, name)(getattr(request, "Parameters", None))
+        response = await response if name == "PublishRequest" else response
         dice = self.server.dice
         if dice is None or dice.random() > 0.2:
-            return answer
-        octets = bytearray(structures.encode(answer))
+            return response
+        octets = bytearray(structures.encode(response))
         for _ in range(dice.randrange(1, 4)):
             octets[dice.randrange(4, len(octets))] = dice.randrange(256)
         return read_answer(request, bytes(octets[: dice.choice([None, None, len(octets) - 1])]))
 
-    def ReadRequest(self, asked: Any) -> Any:
-        if len(asked.NodesToRead) > self.server.request_max:
+    def ReadRequest(self, parameters: Any) -> Any:
+        if len(parameters.NodesToRead) > self.server.request_max:
             raise ua.UaStatusCodeError(StatusCode.BadTooManyOperations)
-        return structures.ReadResponse(results=[self.read_one(one.NodeId) for one in asked.NodesToRead])
+        return structures.ReadResponse(
+            results=[self.read_one(item.NodeId) for item in parameters.NodesToRead]
+        )
 
     def read_one(self, node: Any) -> DataValue:
         if node.NamespaceIndex == 0:
@@ -122,26 +127,26 @@ class Session(ServerSession):
             )
         return self.server.value(NodeId(node.NamespaceIndex, node.Identifier))
 
-    def CallRequest(self, asked: Any) -> Any:
+    def CallRequest(self, parameters: Any) -> Any:
         result = structures.CallMethodResult(status_code=StatusCode.BadMethodInvalid)
-        return structures.CallResponse(results=[result] * len(asked.MethodsToCall))
+        return structures.CallResponse(results=[result] * len(parameters.MethodsToCall))
 
-    def WriteRequest(self, asked: Any) -> Any:
-        return structures.WriteResponse(results=[StatusCode.Good] * len(asked.NodesToWrite))
+    def WriteRequest(self, parameters: Any) -> Any:
+        return structures.WriteResponse(results=[StatusCode.Good] * len(parameters.NodesToWrite))
 
-    def BrowseRequest(self, asked: Any) -> Any:
+    def BrowseRequest(self, parameters: Any) -> Any:
         result = structures.BrowseResult(status_code=StatusCode.BadNodeIdUnknown)
-        return structures.BrowseResponse(results=[result] * len(asked.NodesToBrowse))
+        return structures.BrowseResponse(results=[result] * len(parameters.NodesToBrowse))
 
-    def CreateSubscriptionRequest(self, asked: Any) -> Any:
+    def CreateSubscriptionRequest(self, parameters: Any) -> Any:
         number = len(self.items) + 1
         self.items[number] = []
-        self.intervals[number] = asked.RequestedPublishingInterval
+        self.intervals[number] = parameters.RequestedPublishingInterval
         asyncio.get_running_loop().call_later(0.01, self.keep_alive, number)
         return structures.CreateSubscriptionResponse(
             subscription_id=number,
-            revised_publishing_interval=asked.RequestedPublishingInterval,
-            revised_max_keep_alive_count=asked.RequestedMaxKeepAliveCount,
+            revised_publishing_interval=parameters.RequestedPublishingInterval,
+            revised_max_keep_alive_count=parameters.RequestedMaxKeepAliveCount,
         )
 
     def keep_alive(self, subscription: int) -> None:
@@ -150,32 +155,33 @@ class Session(ServerSession):
                 self.reports.put_nowait(structures.PublishResponse(subscription_id=subscription))
             asyncio.get_running_loop().call_later(0.1, self.keep_alive, subscription)
 
-    def CreateMonitoredItemsRequest(self, asked: Any) -> Any:
-        server, mine = self.server, self.items.get(asked.SubscriptionId)
-        if mine is None:
+    def CreateMonitoredItemsRequest(self, parameters: Any) -> Any:
+        server, monitored = self.server, self.items.get(parameters.SubscriptionId)
+        if monitored is None:
             raise ua.UaStatusCodeError(StatusCode.BadSubscriptionIdInvalid)
-        if len(asked.ItemsToCreate) > server.request_max:
+        if len(parameters.ItemsToCreate) > server.request_max:
             raise ua.UaStatusCodeError(StatusCode.BadTooManyOperations)
         results, new = [], []
-        for one in asked.ItemsToCreate:
-            node = one.ItemToMonitor.NodeId
+        for item in parameters.ItemsToCreate:
+            node = item.ItemToMonitor.NodeId
             status = StatusCode.Good
             if node.Identifier in server.unknown or server.names[node.NamespaceIndex] != "urn:acme":
                 status = StatusCode.BadNodeIdUnknown
             elif sum(map(len, self.items.values())) >= server.items_max:
                 status = StatusCode.BadTooManyMonitoredItems
-            elif one.RequestedParameters.Filter and not server.has_deadbands:
+            elif item.RequestedParameters.Filter and not server.has_deadbands:
                 status = StatusCode.BadMonitoredItemFilterUnsupported
             else:
-                new.append((one.RequestedParameters.ClientHandle, NodeId(1, node.Identifier)))
-                mine.append(new[-1])
+                new.append((item.RequestedParameters.ClientHandle, NodeId(1, node.Identifier)))
+                monitored.append(new[-1])
             results.append(structures.MonitoredItemCreateResult(status_code=status))
-        self.report(asked.SubscriptionId, [(handle, server.value(node)) for handle, node in new])
+        self.report(parameters.SubscriptionId, [(handle, server.value(node)) for handle, node in new])
         return structures.CreateMonitoredItemsResponse(results=results)
 
     def report(self, subscription: int, values: list[tuple[int, DataValue]]) -> None:
         items = [
-            structures.MonitoredItemNotification(client_handle=one, value=value) for one, value in values
+            structures.MonitoredItemNotification(client_handle=handle, value=value)
+            for handle, value in values
         ]
         message = structures.NotificationMessage(
             sequence_number=1,
@@ -185,28 +191,30 @@ class Session(ServerSession):
             structures.PublishResponse(subscription_id=subscription, notification_message=message)
         )
 
-    async def PublishRequest(self, asked: Any) -> Any:
+    async def PublishRequest(self, parameters: Any) -> Any:
         return await self.reports.get()
 
-    def HistoryReadRequest(self, asked: Any) -> Any:
+    def HistoryReadRequest(self, parameters: Any) -> Any:
         if self.server.history:
             return structures.HistoryReadResponse(
-                results=[self.past_page(asked.HistoryReadDetails, one) for one in asked.NodesToRead]
+                results=[
+                    self.past_page(parameters.HistoryReadDetails, item) for item in parameters.NodesToRead
+                ]
             )
         if not self.server.page:
             raise ua.UaStatusCodeError(StatusCode.BadServiceUnsupported)
         page = structures.HistoryData(data_values=self.server.page)
         result = structures.HistoryReadResult(continuation_point=b"more", history_data=page)
-        return structures.HistoryReadResponse(results=[result] * len(asked.NodesToRead))
+        return structures.HistoryReadResponse(results=[result] * len(parameters.NodesToRead))
 
     def past_page(self, details: Any, node: Any) -> Any:
         begin_ns = int(details.StartTime.timestamp() * 1e9)
-        found = [one for one in self.server.history if (one.source_time_ns or 0) >= begin_ns]
+        values = [value for value in self.server.history if (value.source_time_ns or 0) >= begin_ns]
         first = int(node.ContinuationPoint or 0)
         end = first + details.NumValuesPerNode
         return structures.HistoryReadResult(
-            continuation_point=b"%d" % end if end < len(found) else None,
-            history_data=structures.HistoryData(data_values=found[first:end]),
+            continuation_point=b"%d" % end if end < len(values) else None,
+            history_data=structures.HistoryData(data_values=values[first:end]),
         )
 
 
@@ -218,7 +226,7 @@ def play(
     server: Server | None = None,
     **changes: Any,
 ) -> None:
-    """Run a client of `tags` against a server; `changes` of its attributes."""
+    """Run `script` with a client for `tags` against a server. `changes` overrides server attributes."""
     server = server or Server()
     vars(server).update(changes)
     monkeypatch.setattr(driver_module, "open_session", server.open)

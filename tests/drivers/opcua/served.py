@@ -1,4 +1,4 @@
-"""An address space made from YAML, its services, and a client's session that asks them without a network."""
+"""An address space built from YAML, its services, and a client session that calls them without a network."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ ALL: Final = '{"*/*": {}, "*/sp": {write: true}, "press-1/mode": {write: true}}'
 
 
 def point(name: str) -> NodeId:
-    """Of the gateway's own nodes."""
+    """Return the id of a node in the gateway's namespace."""
     return NodeId(1, name)
 
 
@@ -74,7 +74,7 @@ class Session:
 
 
 class Commands:
-    """Remembers commands, and answers as it is told."""
+    """A command service that records commands and returns a configurable result."""
 
     def __init__(self) -> None:
         self.seen: list[tuple[str, str, Any, str]] = []
@@ -90,7 +90,7 @@ class Commands:
 
 
 class Clock:
-    """Stands still until somebody moves it."""
+    """A clock that is advanced manually."""
 
     def __init__(self) -> None:
         self.now_ns = NOW
@@ -106,7 +106,7 @@ class Clock:
 
 
 class ServedSite:
-    """One server with its last values."""
+    """A server with the latest values of its points."""
 
     def __init__(self, folder: Path, points: str = ALL, text: str = SITE) -> None:
         self._folder = folder
@@ -122,12 +122,12 @@ class ServedSite:
         self.services = self.server.services
 
     def compile(self, points: str = ALL, text: str = SITE) -> Compiled:
-        """A configuration."""
+        """Write a configuration and compile it."""
         (self._folder / "gateway.yaml").write_text(text % points)
         return compile_site(load(self._folder, kinds()))
 
     def reload(self, points: str) -> None:
-        """As the gateway does it where `made_from` is the same; here all values are new."""
+        """Reload as the gateway does when `made_from` is unchanged, except that all values are reset."""
         self.compiled = self.compile(points)
         self.image = Image(self._layouts())
         self.server.adapt(self.parts)
@@ -135,20 +135,23 @@ class ServedSite:
 
     @property
     def parts(self) -> ServerParts:
-        """What the server is made of."""
-        found = self.compiled.servers["mes"]
-        assert isinstance(found, ServerParts)
-        return found
+        """The server's compiled parts."""
+        parts = self.compiled.servers["mes"]
+        assert isinstance(parts, ServerParts)
+        return parts
 
     def _layouts(self) -> list[Any]:
         compiled = self.compiled
-        return [*[one for link in compiled.links.values() for one in link.layouts], *compiled.virtual.layouts]
+        return [
+            *[layout for link in compiled.links.values() for layout in link.layouts],
+            *compiled.virtual.layouts,
+        ]
 
     def put(self, name: str, value: Any, quality: int = q.GOOD, source_ns: int | None = None) -> None:
-        """A reading of one tag, now."""
-        place = self.image.place(*name.split("/"))
-        assert place is not None, name
-        layout, column = place
+        """Record a reading of one tag at the current time."""
+        position = self.image.place(*name.split("/"))
+        assert position is not None, name
+        layout, column = position
         self.image.update(
             Batch(
                 layout=layout,
@@ -162,7 +165,7 @@ class ServedSite:
         )
 
     def ask(self, request: Any, session: Session | None = None) -> Any:
-        """What a service answers; its status code where it fails as a whole."""
+        """Call a service and return its response, or the status code if the whole service fails."""
         session = session or Session()
         try:
             response = self.services[type(request)](session, request, self.clock.wall_ns())
@@ -172,10 +175,11 @@ class ServedSite:
             before = len(session.answers)
             self.finish()
             (response,) = session.answers[before:]
-        return structures.decode(structures.encode(response))  # as a client gets it
+        # round-trip through the encoding, as for a real client
+        return structures.decode(structures.encode(response))
 
     def finish(self) -> None:
-        """What was launched."""
+        """Run all launched tasks to completion."""
 
         async def all_of_them() -> None:
             tasks, self._tasks = self._tasks, []
@@ -186,30 +190,32 @@ class ServedSite:
     def read(
         self, *nodes: NodeId, attribute: int = 13, index_range: str | None = None, **more: Any
     ) -> list[DataValue]:
-        """Some attributes."""
-        asked = [
-            structures.ReadValueId(node_id=one, attribute_id=attribute, index_range=index_range)
-            for one in nodes
+        """Read one attribute of each node."""
+        items = [
+            structures.ReadValueId(node_id=node, attribute_id=attribute, index_range=index_range)
+            for node in nodes
         ]
-        request = structures.ReadRequest(nodes_to_read=asked, **({"timestamps_to_return": 2} | more))
-        answer = self.ask(request)
-        return answer if isinstance(answer, int) else list(answer.results)
+        request = structures.ReadRequest(nodes_to_read=items, **({"timestamps_to_return": 2} | more))
+        response = self.ask(request)
+        return response if isinstance(response, int) else list(response.results)
 
     def browse(self, node: NodeId, *, session: Session | None = None, most: int = 0, **more: Any) -> Any:
-        """The references of one node."""
-        asked = structures.BrowseDescription(
+        """Return the browse result of one node."""
+        description = structures.BrowseDescription(
             node_id=node, **({"result_mask": 63, "include_subtypes": True} | more)
         )
-        request = structures.BrowseRequest(nodes_to_browse=[asked], requested_max_references_per_node=most)
-        answer = self.ask(request, session)
-        return answer if isinstance(answer, int) else answer.results[0]
+        request = structures.BrowseRequest(
+            nodes_to_browse=[description], requested_max_references_per_node=most
+        )
+        response = self.ask(request, session)
+        return response if isinstance(response, int) else response.results[0]
 
     def names(self, node: NodeId, **more: Any) -> list[str]:
-        """The browse names that references lead to."""
-        return [one.browse_name.name for one in self.browse(node, **more).references]
+        """Return the browse names of a node's reference targets."""
+        return [reference.browse_name.name for reference in self.browse(node, **more).references]
 
     def path(self, start: NodeId, *names: QualifiedName, **more: Any) -> Any:
-        """Where a path leads."""
+        """Translate a browse path and return the result."""
         elements = [
             structures.RelativePathElement(
                 **({"reference_type_id": NodeId(0, 33), "include_subtypes": True, "target_name": name} | more)

@@ -1,4 +1,4 @@
-"""Every command in docs/modbus-tools.md is one; its table of faults is that of the program."""
+"""The commands in docs/modbus-tools.md are valid, and its table of faults matches the simulator."""
 
 from __future__ import annotations
 
@@ -17,27 +17,27 @@ COMMANDS = re.findall(r"^    gateway (.+)$", DOCUMENT, re.MULTILINE)
 
 
 @pytest.mark.parametrize("line", COMMANDS)
-def test_every_command_is_understood(line: str) -> None:
-    words = shlex.split(line)
+def test_every_documented_command_parses(line: str) -> None:
+    arguments = shlex.split(line)
     command: click.Command = cli
     while isinstance(command, click.Group):
-        command = command.commands[words.pop(0)]
-    if "--faults" in words:  # only lists something, and ends
+        command = command.commands[arguments.pop(0)]
+    if "--faults" in arguments:  # only prints a list and exits
         with pytest.raises(click.exceptions.Exit):
-            command.make_context(line, words)
+            command.make_context(line, arguments)
         return
-    context = command.make_context(line, words)
+    context = command.make_context(line, arguments)
     for rule in context.params.get("faults", ()):
         parse(rule)
 
 
-def test_the_table_of_faults_is_the_programs() -> None:
+def test_fault_table_matches_the_simulator() -> None:
     [table] = re.findall(r"^\| kind \| .*\n\|---\|---\|\n((?:\|.*\n)+)", DOCUMENT, re.MULTILINE)
     rows = dict(re.findall(r"^\| (\w+) \| (.+) \|$", table, re.MULTILINE))
     assert rows == {kind.value: meaning for kind, meaning in MEANINGS.items()}
 
 
-def test_the_answer_shown_is_the_golden_one() -> None:
+def test_documented_output_matches_the_golden_file() -> None:
     golden = Path(__file__).parents[3] / "cases/probe/registers.txt"
-    shown = golden.read_text().replace("HOST", "127.0.0.1:5020").replace("_ ms", "0.4 ms")
-    assert shown.rstrip("\n") in DOCUMENT
+    output = golden.read_text().replace("HOST", "127.0.0.1:5020").replace("_ ms", "0.4 ms")
+    assert output.rstrip("\n") in DOCUMENT

@@ -1,7 +1,8 @@
-"""Importers: small files in the shape of other programs, what comes of them, and what they cannot carry.
+"""Importers: small files in other programs' formats, the resulting configuration, and what cannot be
+imported.
 
-`tests/cases/import/NAME/` holds `input.*`, the files expected and `remarks.txt`. To write them anew:
-`python -m tests.cli.test_importing`, and read the difference.
+`tests/cases/import/NAME/` holds `input.*`, the expected files and `remarks.txt`. To regenerate them, run
+`python -m tests.cli.test_importing` and review the diff.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from gateway.pipeline.plan.kinds import kinds
 CASES: Final = Path(__file__).parents[3] / "cases" / "import"
 NAMES: Final = sorted(path.name for path in CASES.iterdir())
 KINDS: Final = {"wb": "wb-mqtt-serial"}
-FORMATS: Final = {one.name: one for one in KNOWN}
+FORMATS: Final = {file_format.name: file_format for file_format in KNOWN}
 
 
 def draft_of(kind: str, text: str | bytes) -> Draft:
@@ -50,22 +51,22 @@ def remarks_of(draft: Draft) -> list[str]:
 
 
 def result(name: str) -> dict[str, str]:
-    """Names of the files that belong to a case → what they should hold."""
+    """Import a case and return the generated contents by file name."""
     source = next((CASES / name).glob("input.*"))
     kind = name.partition("-")[0]
     draft = FORMATS[KINDS.get(kind, kind)].read(source.read_bytes(), source.name)
-    said = "".join(f"{remark}\n" for remark in draft.remarks)
-    return {**texts(draft, driver="modbus"), "remarks.txt": said}
+    remarks = "".join(f"{remark}\n" for remark in draft.remarks)
+    return {**texts(draft, driver="modbus"), "remarks.txt": remarks}
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_file_of_another_program_becomes_what_is_expected(name: str) -> None:
-    found = result(name)
+def test_import_matches_the_expected_files(name: str) -> None:
+    generated = result(name)
 
     files = [path for path in (CASES / name).rglob("*") if path.is_file() and path.stem != "input"]
-    assert found == {str(path.relative_to(CASES / name)): path.read_text() for path in files}
-    del found["remarks.txt"]
-    assert faults_of(found) == []
+    assert generated == {str(path.relative_to(CASES / name)): path.read_text() for path in files}
+    del generated["remarks.txt"]
+    assert faults_of(generated) == []
 
 
 def test_every_format_has_a_case() -> None:
@@ -76,16 +77,16 @@ def test_every_format_has_a_case() -> None:
 
 
 def run(*arguments: str | Path) -> tuple[int, str, str]:
-    found = CliRunner().invoke(cli, ["import", *map(str, arguments)])
-    return found.exit_code, found.stdout, found.stderr
+    outcome = CliRunner().invoke(cli, ["import", *map(str, arguments)])
+    return outcome.exit_code, outcome.stdout, outcome.stderr
 
 
 def test_a_site_is_written_and_passes_the_check(tmp_path: Path) -> None:
-    code, out, said = run("telegraf", CASES / "telegraf-register/input.conf", "--out", tmp_path / "site")
+    code, out, stderr = run("telegraf", CASES / "telegraf-register/input.conf", "--out", tmp_path / "site")
 
     assert (code, out) == (0, "")
-    assert "input.conf:23:5: 'odd' is left out: its registers do not follow each other" in said
-    assert "carried over: 1 link, 1 device, 9 tags, 2 remarks" in said
+    assert "input.conf:23:5: 'odd' is skipped: its registers are not consecutive" in stderr
+    assert "imported: 1 link, 1 device, 9 tags, 2 remarks" in stderr
     checked = CliRunner().invoke(cli, ["check", str(tmp_path / "site")])
     assert checked.exit_code == 0, checked.output
 
@@ -116,30 +117,30 @@ def test_nothing_is_overwritten(tmp_path: Path) -> None:
     assert (tmp_path / "gateway.yaml").read_text() == "mine"
 
 
-def test_where_nothing_can_be_carried_over_the_exit_code_is_1(tmp_path: Path) -> None:
+def test_exit_code_is_1_if_nothing_can_be_imported(tmp_path: Path) -> None:
     (tmp_path / "a.csv").write_text("name,address\nx,nowhere\n")
 
-    code, out, said = run("csv", tmp_path / "a.csv", "--out", tmp_path / "site")
+    code, out, stderr = run("csv", tmp_path / "a.csv", "--out", tmp_path / "site")
 
     assert (code, out) == (1, "")
-    assert "a.csv:2:1: 'x' is left out" in said
-    assert "no tag could be carried over" in said
+    assert "a.csv:2:1: 'x' is skipped" in stderr
+    assert "no tags could be imported" in stderr
     assert not (tmp_path / "site").exists()
 
 
-def test_what_still_has_to_be_put_right_by_hand_is_said(tmp_path: Path) -> None:
+def test_needed_manual_corrections_are_reported(tmp_path: Path) -> None:
     (tmp_path / "a.conf").write_text(
         "[[inputs.modbus]]\nslave_id = 300\n"
         'holding_registers = [{name = "a", data_type = "INT16", address = [1]}]\n'
     )
 
-    code, out, said = run("telegraf", tmp_path / "a.conf")
+    code, out, stderr = run("telegraf", tmp_path / "a.conf")
 
     assert code == 0
     assert 'at: "hr:1"' in out
-    assert "gateway.yaml:6:50: found '', expected the path of a serial port" in said
-    assert "gateway.yaml:11:11: found the number 300, expected at most 255" in said
-    assert "(to be put right by hand)" in said
+    assert "gateway.yaml:6:50: found '', expected the path of a serial port" in stderr
+    assert "gateway.yaml:11:11: found the number 300, expected at most 255" in stderr
+    assert "(needs manual correction)" in stderr
 
 
 @pytest.mark.parametrize(
@@ -149,21 +150,19 @@ def test_what_still_has_to_be_put_right_by_hand_is_said(tmp_path: Path) -> None:
         ("csv", b"name\0,address", "input:1:1: found a zero byte"),
         ("telegraf", "[[inputs", "input:1:"),
         ("telegraf", "a" + ".a" * 5000 + "=1", "input:1:1: found more than"),
-        ("telegraf", "a=" + "[" * 50_000, "input:1:1: found too many levels"),
+        ("telegraf", "a=" + "[" * 50_000, "input:1:1: found too many nesting levels"),
         ("thingsboard", "[" * 50_000, "input:1:"),
         ("homeassistant", "[" * 50_000, "input:1:"),
         ("telegraf", b"\xff", "input:1:1: found the byte 0xff, expected UTF-8"),
         ("thingsboard", '{"master":\n {"slaves": [}}', "input:2:14: found '}', expected a value"),
         ("thingsboard", "[]", "input:1:1: found no mapping"),
-        ("thingsboard", '{"a": "\\ud800"}', "input:1:7: found a wrong escape in text"),
+        ("thingsboard", '{"a": "\\ud800"}', "input:1:7: found an invalid escape sequence in a string"),
         ("wb-mqtt-serial", "{% macro x() %}", "input:1:2: found '%', expected a key in double quotes"),
-        ("wb-mqtt-serial", '{"a": 1} x', "input:1:10: found text behind the end"),
+        ("wb-mqtt-serial", '{"a": 1} x', "input:1:10: found text after the end"),
         ("homeassistant", "", "input:1:1: found nothing, expected modbus:"),
     ],
 )
-def test_a_file_that_is_none_of_that_format_is_refused_with_its_place(
-    kind: str, text: str | bytes, fault: str
-) -> None:
+def test_malformed_file_is_rejected_with_its_position(kind: str, text: str | bytes, fault: str) -> None:
     with pytest.raises(ConfigError) as caught:
         draft_of(kind, text)
 
@@ -176,8 +175,8 @@ def test_a_file_that_is_none_of_that_format_is_refused_with_its_place(
 def test_every_column_is_in_the_documentation() -> None:
     text = (CASES.parents[2] / "docs" / "importing.md").read_text()
 
-    for ours, words in COLUMNS.items():
-        assert f"| `{ours}` | {', '.join(words)} |" in text
+    for column, aliases in COLUMNS.items():
+        assert f"| `{column}` | {', '.join(aliases)} |" in text
 
 
 @pytest.mark.parametrize("mark", [",", ";", "\t"])
@@ -187,12 +186,12 @@ def test_a_table_is_read_with_any_separator(mark: str) -> None:
     assert tags_of(draft_of("csv", text)) == {"power": {"at": "ir:52", "type": "float32"}}
 
 
-def test_decimal_commas_and_a_file_that_is_no_utf_8() -> None:
+def test_decimal_commas_and_non_utf_8_file() -> None:
     draft = draft_of("csv", "name;address;type;unit;scale\nt;hr:1;int16;°C;0,1\n".encode("latin-1"))
 
     assert tags_of(draft) == {"t": {"at": "hr:1", "type": "int16", "scale": 0.1, "unit": "°C"}}
     assert remarks_of(draft) == [
-        "input:1:1: the text is no UTF-8; it is read as Latin-1: look at units and names"
+        "input:1:1: the file is not UTF-8 and is read as Latin-1: check the units and names"
     ]
 
 
@@ -218,26 +217,26 @@ def test_addresses_of_a_table(address: str, table: str, at: str) -> None:
     assert tags_of(draft)["x"]["at"] == at
 
 
-def test_what_a_number_may_mean_two_ways_is_said_once() -> None:
+def test_each_ambiguity_is_reported_once() -> None:
     draft = draft_of("csv", "name,address,type\na,1,int16\nb,2,float32\nc,4,float32\n")
 
     assert remarks_of(draft) == [
-        "input:2:1: addresses without a table are taken for holding registers, counted from 0",
-        "input:3:1: no order of bytes for values of several registers: ABCD is taken; compare values",
+        "input:2:1: addresses without a table are assumed to be holding registers, zero-based",
+        "input:3:1: no byte order for multi-register values: assuming ABCD; verify the values",
     ]
 
 
-def test_two_lines_of_one_name_get_two_names_and_a_remark() -> None:
+def test_duplicate_name_is_renamed_with_a_remark() -> None:
     draft = draft_of("csv", "name,address,type\na,hr:1,int16\na,hr:2,int16\n")
 
     assert set(tags_of(draft)) == {"a", "a-2"}
-    assert remarks_of(draft) == ["input:3:1: a tag 'a' is there already: this one is called 'a-2'"]
+    assert remarks_of(draft) == ["input:3:1: tag 'a' already exists: this one is renamed to 'a-2'"]
 
 
-# The others
+# Other formats
 
 
-def test_telegrafs_fixed_point_types_are_whole_numbers_of_as_many_registers() -> None:
+def test_telegraf_fixed_point_types_become_integers_of_the_same_width() -> None:
     fields = ", ".join(
         f'{{name="{kind.lower()}{count}", data_type="{kind}", scale=1.0, address={list(range(count))}}}'
         for kind in ("FIXED", "UFIXED", "FLOAT32")
@@ -254,7 +253,7 @@ def test_telegrafs_fixed_point_types_are_whole_numbers_of_as_many_registers() ->
     }
 
 
-def test_thingsboards_writes_make_the_tag_that_is_read_writable() -> None:
+def test_thingsboard_rpc_write_makes_the_tag_writable() -> None:
     slave = (
         '{"master": {"slaves": [{"host": "h", "unitId": 1, "byteOrder": "BIG", "wordOrder": "BIG",'
         ' "timeseries": [{"tag": "level", "type": "16int", "functionCode": 3, "address": 1}], "rpc": ['
@@ -276,7 +275,7 @@ def test_thingsboards_writes_make_the_tag_that_is_read_writable() -> None:
         ("LITTLE", "LITTLE", "DCBA"),
     ],
 )
-def test_thingsboards_orders(byte: str, word: str, order: str | None) -> None:
+def test_thingsboard_byte_and_word_orders(byte: str, word: str, order: str | None) -> None:
     draft = draft_of(
         "thingsboard",
         f'{{"master": {{"slaves": [{{"host": "h", "unitId": 1, "byteOrder": "{byte}", "wordOrder": "{word}", '
@@ -297,13 +296,13 @@ def test_home_assistants_type_with_a_count(kind: str, count: int, ours: str) -> 
     assert tags_of(draft_of("homeassistant", text))["a"]["type"] == ours
 
 
-def test_an_entity_of_home_assistant_whose_slave_is_a_secret_is_left_out() -> None:
+def test_home_assistant_entity_with_unresolved_slave_secret_is_skipped() -> None:
     text = "modbus: [{host: h, sensors: [{name: a, address: 1, slave: !secret s}, {name: b, address: 1}]}]"
 
     draft = draft_of("homeassistant", text)
 
     assert set(tags_of(draft)) == {"b"}
-    assert "input:1:30: 'a' is left out: its slave is not known" in remarks_of(draft)
+    assert "input:1:30: 'a' is skipped: its slave is unknown" in remarks_of(draft)
 
 
 @pytest.mark.parametrize(
@@ -315,12 +314,12 @@ def test_an_entity_of_home_assistant_whose_slave_is_a_secret_is_left_out() -> No
                 '{"master": {"slaves": [{"host": "h", "deviceName": "d", "unitId": "${U}",'
                 '"timeseries": [{"tag": "a", "type": "16int", "functionCode": 3, "address": 1}]}]}}'
             ),
-            "input:1:24: 'd' is left out: it has no unitId",
+            "input:1:24: 'd' is skipped: it has no unitId",
         ),
         (
             "telegraf",
             '[[inputs.modbus]]\ncontroller="tcp://h:1"\ncoils=[{name="a", address=[0]}]\n',
-            "input:1:1: 'modbus' is left out: it has no slave_id",
+            "input:1:1: 'modbus' is skipped: it has no slave_id",
         ),
         (
             "telegraf",
@@ -328,12 +327,12 @@ def test_an_entity_of_home_assistant_whose_slave_is_a_secret_is_left_out() -> No
                 '[[inputs.modbus]]\ncontroller="tcp://h:1"\nconfiguration_type="metric"\n'
                 '[[inputs.modbus.metric]]\nfields=[{name="a", register="coil", address=0}]\n'
             ),
-            "input:4:1: a request without slave_id is left out",
+            "input:4:1: a request without slave_id is skipped",
         ),
         (
             "csv",
             "name,address,slave,host\na,co:1,one,h\n",
-            "input:2:1: 'a' is left out: found slave 'one', expected a number",
+            "input:2:1: 'a' is skipped: found slave 'one', expected a number",
         ),
     ],
 )
@@ -385,19 +384,19 @@ def test_channels_of_wb_mqtt_serial(channel: str, keys: dict[str, object]) -> No
     assert faults_of(texts(draft, driver="modbus")) == []
 
 
-# What all of them share
+# Properties of all importers
 
 _SCALARS: Final = st.none() | st.booleans() | st.integers(-(2**63), 2**63) | st.text(max_size=12)
 _FLOATS: Final = st.floats(allow_nan=False, allow_infinity=False)
 
 
-@given(st.recursive(_SCALARS | _FLOATS, lambda one: st.lists(one, max_size=4), max_leaves=6))
+@given(st.recursive(_SCALARS | _FLOATS, lambda children: st.lists(children, max_size=4), max_leaves=6))
 @example(["on", "1e3", "0x10", "2024-01-01", "~", "a: b", "- a", "{", "#", "null", "1_000", "\x85", "é", ""])
 @settings(max_examples=200, deadline=None)
-def test_what_is_written_is_read_back_as_it_was(value: object) -> None:
-    node, faults = read_yaml(f"a: {flow(value)}\n".encode(), "x")
+def test_written_yaml_round_trips(value: object) -> None:
+    node, errors = read_yaml(f"a: {flow(value)}\n".encode(), "x")
 
-    assert not faults
+    assert not errors
     assert node is not None
     assert plain(node) == {"a": value}
 
@@ -412,7 +411,7 @@ def test_every_name_is_legal(text: str) -> None:
     [("12", 12), ("0x1F", 31), ("-0x1", -1), ("1.5", 1.5), ("", None), ("a", None), ("inf", None),
      ("nan", None), ("9" * 50, None), (True, None), (None, None)],
 )  # fmt: skip
-def test_numbers_of_other_programs(text: object, number: object) -> None:
+def test_number_parsing(text: object, number: object) -> None:
     assert number_of(text) == number
 
 
@@ -436,29 +435,29 @@ _VALUES: Final = (
 )  # fmt: skip
 _TREES: Final = st.recursive(
     _VALUES,
-    lambda one: st.lists(one, max_size=3) | st.dictionaries(_KEYS, one, max_size=5),
+    lambda children: st.lists(children, max_size=3) | st.dictionaries(_KEYS, children, max_size=5),
     max_leaves=25,
 )
 
 
 @given(_TREES)
 @settings(max_examples=300, deadline=None)
-def test_no_tree_however_odd_breaks_an_importer(tree: object) -> None:
-    """Whatever the shape: a draft that can be written, or a ConfigError."""
+def test_arbitrary_tree_does_not_crash_an_importer(tree: object) -> None:
+    """Any structure results in a draft that can be written, or in a ConfigError."""
     text = flow(tree)
     for kind in ("thingsboard", "wb-mqtt-serial", "homeassistant"):
         try:
             draft = draft_of(kind, f"{text}\n")
         except ConfigError:
             continue
-        for made in texts(draft, driver="modbus").values():
-            _, faults = read_yaml(made.encode(), "x")
-            assert not faults
+        for generated in texts(draft, driver="modbus").values():
+            _, errors = read_yaml(generated.encode(), "x")
+            assert not errors
 
 
 @given(st.sampled_from(sorted(FORMATS)), st.binary(max_size=200))
 @settings(max_examples=300, deadline=None)
-def test_no_bytes_break_an_importer(kind: str, data: bytes) -> None:
+def test_arbitrary_bytes_do_not_crash_an_importer(kind: str, data: bytes) -> None:
     with suppress(ConfigError):
         draft_of(kind, data)
 
@@ -466,8 +465,8 @@ def test_no_bytes_break_an_importer(kind: str, data: bytes) -> None:
 @pytest.mark.parametrize("name", NAMES)
 @given(data=st.data())
 @settings(max_examples=40, deadline=None)
-def test_no_damage_breaks_an_importer(name: str, data: st.DataObject) -> None:
-    """Real files with a piece cut out or put in elsewhere."""
+def test_corrupted_file_does_not_crash_an_importer(name: str, data: st.DataObject) -> None:
+    """Uses real files with a section removed or inserted elsewhere."""
     good = next((CASES / name).glob("input.*")).read_bytes()
     start, end, to = (data.draw(st.integers(0, len(good))) for _ in range(3))
     bad = good[:start] + good[max(start, end) :]
@@ -478,12 +477,12 @@ def test_no_damage_breaks_an_importer(name: str, data: st.DataObject) -> None:
     except ConfigError:
         return
     for text in texts(draft, driver="modbus").values():
-        _, faults = read_yaml(text.encode(), "x")
-        assert not faults
+        _, errors = read_yaml(text.encode(), "x")
+        assert not errors
 
 
 def write_cases() -> None:
-    """Write what is expected of every case."""
+    """Regenerate the expected files of every case."""
     for name in NAMES:
         for file, text in result(name).items():
             (CASES / name / file).parent.mkdir(exist_ok=True)

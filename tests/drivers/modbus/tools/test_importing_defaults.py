@@ -1,4 +1,4 @@
-"""Where a file leaves something open, importers follow the other program and report the guess."""
+"""If a file omits a setting, importers use the other program's default and report the guess."""
 
 import json
 
@@ -37,5 +37,5 @@ def test_thingsboard_bytes_bits_and_dividers():
 
 
 @pytest.mark.parametrize("kind", ["byte", "char", "SINT", "uint8"])
-def test_the_half_of_a_register_is_a_guess(kind):
+def test_byte_position_in_a_register_is_reported_as_a_guess(kind):
     assert read(f"Name,Address,Type\na,hr:0,{kind}\nb,hr:1,int16\n".encode(), "x.csv").guesses == {"byte": 1}

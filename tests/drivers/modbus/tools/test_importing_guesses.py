@@ -26,11 +26,11 @@ def lines_with(draft: Draft, text: str) -> list[int]:
     return [remark.place.line for remark in draft.remarks if text in remark.text]
 
 
-def test_the_types_of_exceptions_do_not_spread_to_the_rows_below() -> None:
+def test_occasional_explicit_types_are_not_copied_to_the_rows_below() -> None:
     draft = read(EXCEPTIONS.encode(), "list.csv")
     assert list(tags_in(draft)) == ["Charge", "heat-sink", "Energy"]
     assert lines_with(draft, "--default-type") == [2, 4, 6, 8, 9]
-    assert lines_with(draft, "whether it has a sign") == [3]
+    assert lines_with(draft, "whether it is signed") == [3]
 
 
 def test_the_default_type_fills_rows_without_one() -> None:
@@ -128,9 +128,14 @@ def test_the_tags_of_a_structure_have_the_values_that_struct_unpacks(structure: 
     values = []
     for keys in tags_in(sensor(structure, swap)).values():
         code, first = ">" + codes[keys["type"]], int(keys["at"][3:]) - 10
-        order, own = keys.get("order", "ABCD"), registers[first:][: (struct.calcsize(code) + 1) // 2]
-        own = [register[::-1] if order in {"BADC", "DCBA"} else register for register in own]
-        raw = b"".join(own[::-1] if order in {"CDAB", "DCBA"} else own)
+        order, value_registers = (
+            keys.get("order", "ABCD"),
+            registers[first:][: (struct.calcsize(code) + 1) // 2],
+        )
+        value_registers = [
+            register[::-1] if order in {"BADC", "DCBA"} else register for register in value_registers
+        ]
+        raw = b"".join(value_registers[::-1] if order in {"CDAB", "DCBA"} else value_registers)
         if code in {">b", ">B"}:
             raw = raw[:1] if keys.get("byte") == "high" else raw[1:]
         values += struct.unpack(code, raw)
@@ -138,10 +143,10 @@ def test_the_tags_of_a_structure_have_the_values_that_struct_unpacks(structure: 
 
 
 @pytest.mark.parametrize("structure", [">Bhx", ">3B", ">2?", ">999q", "", "l", ">4x"])
-def test_a_structure_that_tags_cannot_express_is_left_out(structure: str) -> None:
+def test_structure_that_tags_cannot_express_is_skipped(structure: str) -> None:
     draft = sensor(structure)
     assert not draft.tag_count
-    assert f"is left out: structure '{structure}'" in draft.remarks[0].text
+    assert f"is skipped: structure '{structure}'" in draft.remarks[0].text
 
 
 def test_a_structure_without_a_byte_order_is_a_guess() -> None:

@@ -1,4 +1,4 @@
-"""Configurations of Home Assistant as people keep them: packages, secrets, includes, aliases."""
+"""Realistic Home Assistant configurations: packages, secrets, includes and aliases."""
 
 from __future__ import annotations
 
@@ -40,17 +40,17 @@ def draft_of(path: Path) -> Draft:
 
 def tags_of(text: str) -> dict[str, dict[str, Any]]:
     draft = read(text.encode(), "x.yaml")
-    return {name: tag.keys for one in draft.devices.values() for name, tag in one.tags.items()}
+    return {name: tag.keys for device in draft.devices.values() for name, tag in device.tags.items()}
 
 
-def said_of(draft: Draft, home: Path) -> list[str]:
-    return [str(remark).replace(f"{home}/", "") for remark in draft.remarks]
+def said_of(draft: Draft, config_dir: Path) -> list[str]:
+    return [str(remark).replace(f"{config_dir}/", "") for remark in draft.remarks]
 
 
 def test_packages_includes_secrets_and_merge_keys_are_followed(home: Path) -> None:
     draft = draft_of(home / "configuration.yaml")
 
-    assert {one.keys["unit"]: set(one.tags) for one in draft.devices.values()} == {
+    assert {device.keys["unit"]: set(device.tags) for device in draft.devices.values()} == {
         7: {"Power", "Slow"},
         3: {"Level"},
     }
@@ -58,23 +58,24 @@ def test_packages_includes_secrets_and_merge_keys_are_followed(home: Path) -> No
     solar = draft.devices["solar-7"].tags
     assert (solar["Power"].keys["scan"], solar["Slow"].keys["scan"]) == ("every-30s", "every-10m")
     assert said_of(draft, home) == [
-        "sensors.yaml:2:3: 'Lost' is left out: its slave is not known",
+        "sensors.yaml:2:3: 'Lost' is skipped: its slave is unknown",
         "sensors.yaml:2:16: 'Lost': slave is '!secret nope', expected a number",
-        "sensors.yaml:2:23: the secret 'nope' is in no secrets.yaml beside the file or above",
+        "sensors.yaml:2:23: secret 'nope' not found in any secrets.yaml in the file's directory or "
+        "its parents",
     ]
 
 
-def test_a_package_by_itself_finds_the_secrets_above(home: Path) -> None:
+def test_single_package_finds_secrets_in_a_parent_directory(home: Path) -> None:
     assert set(draft_of(home / "packages/solar.yaml").devices) == {"solar-7"}
 
 
-def test_a_file_without_a_hub_says_which_one_to_import(home: Path) -> None:
+def test_file_without_a_hub_reports_which_file_to_import(home: Path) -> None:
     assert (
-        "'Level' is left out: its hub is in the file with 'modbus:'"
+        "'Level' is skipped: its hub is defined in the file with 'modbus:'"
         in said_of(draft_of(home / "sensors.yaml"), home)[0]
     )
     assert said_of(draft_of(home / "secrets.yaml"), home) == [
-        "secrets.yaml:1:1: found no 'modbus:' here or in packages: import the file that has it"
+        "secrets.yaml:1:1: found no 'modbus:' in this file or its packages: import the file that contains it"
     ]
 
 
@@ -88,10 +89,10 @@ def test_nothing_outside_of_the_configuration_is_read(
     draft = draft_of(home / "configuration.yaml")
 
     assert not draft.tag_count
-    assert f"is not read: it is outside of {home}" in str(draft.remarks[0])
+    assert f"is not read: it is outside {home}" in str(draft.remarks[0])
 
 
-def test_files_that_include_each_other_are_refused(home: Path) -> None:
+def test_circular_includes_are_rejected(home: Path) -> None:
     (home / "configuration.yaml").write_text("modbus: !include a.yaml\n")
     (home / "a.yaml").write_text("- !include a.yaml\n")
 
@@ -100,11 +101,11 @@ def test_files_that_include_each_other_are_refused(home: Path) -> None:
 
 
 @pytest.mark.long
-def test_aliases_that_multiply_are_refused() -> None:
+def test_exponential_alias_expansion_is_rejected() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 10)}]" for level in range(1, 9)]
 
-    with pytest.raises(ConfigError, match="found aliases that make more than"):
+    with pytest.raises(ConfigError, match="found aliases that expand to more than"):
         read("\n".join([*lines, "modbus: *a8"]).encode(), "x.yaml")
 
 
@@ -117,7 +118,7 @@ def test_more_than_200_aliases_are_read() -> None:
     assert len(tags_of(text)) == 251
 
 
-def test_what_a_hub_waits_after_connecting_and_bytes_of_a_string() -> None:
+def test_hub_delay_and_string_byte_swap() -> None:
     sensor = "{name: a, address: 1, data_type: string, count: 4, swap: byte}"
     text = f"modbus: [{{host: h, delay: 2, sensors: [{sensor}]}}]"
     draft = read(text.encode(), "x.yaml")
@@ -127,7 +128,7 @@ def test_what_a_hub_waits_after_connecting_and_bytes_of_a_string() -> None:
     assert faults_of(texts(draft, driver="modbus")) == []
 
 
-def test_a_climate_with_a_target_of_its_own_scale_modes_and_a_switch() -> None:
+def test_climate_with_target_scale_modes_and_switch() -> None:
     text = (
         "modbus: [{host: h, climates: [{name: AC, address: 1, scale: 0.1, target_temp_register: 2, "
         "target_temp_scale: 0.5, hvac_onoff_register: 5, hvac_on_value: 7, hvac_off_value: 8, "
@@ -142,16 +143,16 @@ def test_a_climate_with_a_target_of_its_own_scale_modes_and_a_switch() -> None:
 
 
 @pytest.mark.parametrize("key", ["min_value: 0", "max_value: 9", "zero_suppress: 1", "scan_interval: 0"])
-def test_what_has_no_equal_is_said(key: str) -> None:
+def test_unsupported_keys_are_reported(key: str) -> None:
     draft = read(
         f"modbus: [{{host: h, sensors: [{{name: a, slave: 1, address: 1, {key}}}]}}]".encode(), "x.yaml"
     )
 
     assert draft.tag_count == 1
-    assert "is not carried over" in str(draft.remarks[0])
+    assert "is not imported" in str(draft.remarks[0])
     assert key.partition(":")[0] in str(draft.remarks[0])
 
 
-def test_an_alias_without_its_anchor_is_refused_with_its_place() -> None:
+def test_alias_without_anchor_is_rejected_with_its_position() -> None:
     with pytest.raises(ConfigError, match=r"x.yaml:1:9: found the alias '\*a'"):
         read(b"modbus: *a", "x.yaml")

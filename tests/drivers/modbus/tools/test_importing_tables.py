@@ -1,4 +1,4 @@
-"""Lists of registers as makers publish them: read right, or left out with a reason."""
+"""Register lists as vendors publish them: each row is imported correctly or skipped with a reason."""
 # ruff: noqa: RUF001 - letters as they stand in tables
 
 from __future__ import annotations
@@ -163,82 +163,82 @@ def said_of(text: str | bytes) -> str:
         ),
     ],
 )
-def test_a_makers_list_is_read_right(text: str, tags: dict[str, dict[str, Any]]) -> None:
+def test_vendor_register_list_is_imported_correctly(text: str, tags: dict[str, dict[str, Any]]) -> None:
     assert tags_of(text) == tags
 
 
 @pytest.mark.parametrize(
     ("row", "reason"),
     [
-        ("x,1.00E+04,uint16,1,V", "which a spreadsheet has shortened"),
+        ("x,1.00E+04,uint16,1,V", "which a spreadsheet has converted to scientific notation"),
         ("x,2026-01-02,uint16,1,V", "found '2026-01-02'"),
-        ("x,40003-40004,uint16,1,V", "found 2 registers for the type 'uint16'"),
+        ("x,40003-40004,uint16,1,V", "found 2 registers for type 'uint16'"),
         ("x,40003,uint16,10%,V", "found '10%' as 'Scale'"),
         ("x,40003,uint16,see note,V", "found 'see note' as 'Scale'"),
         ("x,40003,uint16,0.01,0.1V", "delete one"),
-        ("x,40003,uint16,1,V 0.1 approx", "found the unit 'V 0.1 approx'"),
-        ("x,40003,uint16,1,V,extra", "it has 6 cells, the header 5"),
+        ("x,40003,uint16,1,V 0.1 approx", "found unit 'V 0.1 approx'"),
+        ("x,40003,uint16,1,V,extra", "it has 6 cells but the header has 5"),
         ("x,40003,Fancy,1,V", "found 'fancy', expected bool"),
         ("x,40003,,1,V", "it has no type"),
-        ("x,40003.3,float32,1,V", "found bit 3 behind the point"),
+        ("x,40003.3,float32,1,V", "found bit 3 after the dot"),
     ],
 )
-def test_a_row_that_is_not_certain_is_left_out_with_its_reason(row: str, reason: str) -> None:
+def test_ambiguous_row_is_skipped_with_a_reason(row: str, reason: str) -> None:
     text = f"Name,Address,Type,Scale,Unit\ngood,40001,uint16,1,A\n{row}\n"
 
     assert set(tags_of(text)) == {"good"}
-    assert re.search(f"list.csv:3:1: 'x' is left out: .*{re.escape(reason)}", said_of(text))
+    assert re.search(f"list.csv:3:1: 'x' is skipped: .*{re.escape(reason)}", said_of(text))
 
 
 @pytest.mark.parametrize(
     ("text", "at", "remark"),
     [
         ("Name,Address,Type\na,30775,int32\n", "ir:774", "import with --addresses from-0"),
-        ("Name,Address,Type\na,19000,FLOAT\n", "hr:19000", "no float32 fits into di:8999"),
-        ("Name,Table,Address,Type\na,holding,32069,uint16\n", "hr:32069", "addresses from 0"),
-        ("Name,Table,Address,Type\na,input,13000,uint16\n", "ir:13000", "addresses from 0"),
+        ("Name,Address,Type\na,19000,FLOAT\n", "hr:19000", "would be di:8999, which cannot hold a float32"),
+        ("Name,Table,Address,Type\na,holding,32069,uint16\n", "hr:32069", "zero-based protocol addresses"),
+        ("Name,Table,Address,Type\na,input,13000,uint16\n", "ir:13000", "zero-based protocol addresses"),
         ("Name,Table,Address,Type\na,holding,40001,uint16\n", "hr:0", ""),
-        ("Name,Area,Address,Type\na,3,30001,U16\nb,4,40001,U16\n", "ir:0", "read as no function code"),
-        ("Name,FC,Address,Type\na,3,30775,U16\n", "hr:30775", "addresses from 0"),
-        ("Name,Address,Type\na,5,Coil\n", "co:5", "addresses from 0"),
-        ("Name,Address,Type\na,1,int16\nb,3,int32\nc,5,int32\n", "hr:1", "may count from 1"),
+        ("Name,Area,Address,Type\na,3,30001,U16\nb,4,40001,U16\n", "ir:0", "not read as a function code"),
+        ("Name,FC,Address,Type\na,3,30775,U16\n", "hr:30775", "zero-based protocol addresses"),
+        ("Name,Address,Type\na,5,Coil\n", "co:5", "read as zero-based"),
+        ("Name,Address,Type\na,1,int16\nb,3,int32\nc,5,int32\n", "hr:1", "may be one-based"),
     ],
 )
-def test_how_addresses_count_is_taken_from_the_whole_column(text: str, at: str, remark: str) -> None:
+def test_address_numbering_is_inferred_from_the_whole_column(text: str, at: str, remark: str) -> None:
     assert tags_of(text)["a"]["at"] == at
     assert remark in said_of(text)
     assert remark or not said_of(text)
 
 
-def test_a_quote_that_is_not_closed_swallows_no_rows() -> None:
-    with pytest.raises(ConfigError, match=r"list.csv:2:1: found a quote that is not closed"):
+def test_unclosed_quote_is_rejected() -> None:
+    with pytest.raises(ConfigError, match=r"list.csv:2:1: found an unclosed quote"):
         tags_of('Name,Address,Type,Comment\na,40001,uint16,"open\nb,40002,uint16,x\n')
 
 
-def test_a_missing_factor_is_said_where_others_in_that_unit_have_one() -> None:
+def test_missing_factor_is_reported_if_other_rows_with_that_unit_have_one() -> None:
     text = "Name,Address,Type,Unit,Scale\na,40001,U16,V,0.1\nb,40005,U16,V,\nc,40006,U16,,\n"
 
-    assert "list.csv:3:1: no factor in this row, though others in V have one" in said_of(text)
+    assert "list.csv:3:1: this row has no factor, although other rows in V have one" in said_of(text)
     assert "list.csv:4:1" not in said_of(text)
 
 
-def test_a_row_without_slave_in_a_list_of_slaves_is_left_out() -> None:
+def test_row_without_slave_in_a_multi_slave_list_is_skipped() -> None:
     text = "Device,Slave,Name,Address,Type\nA,2,x,40001,U16\nB,,y,40001,U16\n"
 
     assert set(tags_of(text)) == {"x"}
-    assert "'y' is left out: its slave is not known" in said_of(text)
+    assert "'y' is skipped: its slave is unknown" in said_of(text)
 
 
-def test_options_settle_what_a_table_leaves_open() -> None:
+def test_options_resolve_ambiguities() -> None:
     text = "Name,Address,Type,Scale\na,30775,uint16,10\n"
 
     assert tags_of(text)["a"] | {"at": "ir:774", "scale": 10} == tags_of(text)["a"]
     assert "import with --scale divide" in said_of(text)
-    given = tags_of(text, addresses="from-1", scale="divide")["a"]
-    assert (given["at"], given["scale"]) == ("hr:30774", 0.1)
+    tag = tags_of(text, addresses="from-1", scale="divide")["a"]
+    assert (tag["at"], tag["scale"]) == ("hr:30774", 0.1)
 
 
-def test_a_value_is_never_taken_from_above_without_a_word() -> None:
+def test_value_copied_from_the_row_above_is_always_reported() -> None:
     text = (
         "Name,Address,Type,Unit,Scale\nVoltage L1,40001,U16,V,0.1\nVoltage L2,40002,,,\nState,40009,U16,,\n"
     )
@@ -247,7 +247,7 @@ def test_a_value_is_never_taken_from_above_without_a_word() -> None:
 
     assert tags["voltage-l2"]["scale"] == 0.1
     assert "scale" not in tags["State"]
-    assert "list.csv:3:1: 'Scale' is empty in this row: 0.1 is taken from the row above" in said_of(text)
+    assert "list.csv:3:1: 'Scale' is empty in this row: using 0.1 from the row above" in said_of(text)
 
 
 def test_bits_that_a_spreadsheet_has_saved_as_numbers() -> None:
@@ -257,7 +257,7 @@ def test_bits_that_a_spreadsheet_has_saved_as_numbers() -> None:
     text = f"Name,Address,Type\n{rows}"
 
     assert {name: keys["bit"] for name, keys in tags_of(text).items()} == {"b0": 0, "b9": 9}
-    assert "'b10' is left out: found bit 1 after bit 9" in said_of(text)
+    assert "'b10' is skipped: found bit 1 after bit 9" in said_of(text)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "cp1252"])
@@ -274,18 +274,18 @@ def test_encodings_of_spreadsheets(encoding: str) -> None:
      ("cp1250", "Adres;Nazwa;Typ danych;Mnożnik\n1;Napięcie;U16;1\n", "napiecie"),
      ("cp1251", "Адрес;Имя;Тип данных\n1;Ток;U16\n", "ток")],
 )  # fmt: skip
-def test_the_encoding_in_which_the_header_is_understood_is_taken(encoding: str, text: str, name: str) -> None:
+def test_encoding_is_detected_from_the_header(encoding: str, text: str, name: str) -> None:
     assert set(tags_of(text.encode(encoding))) == {name}
-    assert f"it is read as {encoding}" in said_of(text.encode(encoding))
+    assert f"and is read as {encoding}" in said_of(text.encode(encoding))
     assert set(tags_of(text.encode(encoding), encoding=encoding)) == {name}
 
 
-def test_a_refusal_names_the_columns_found_and_those_accepted() -> None:
+def test_missing_header_error_lists_found_and_accepted_columns() -> None:
     with pytest.raises(ConfigError) as caught:
         tags_of("A title\nFoo;Type;Bar\n1;U16;2\n")
 
     assert "row 2 with the columns 'Foo', 'Type', 'Bar'" in str(caught.value)
-    assert "Expected a row that names at least a column for the name (Name, Tag" in str(caught.value)
+    assert "Expected a row with at least a name column (Name, Tag" in str(caught.value)
 
 
 @pytest.mark.parametrize(
@@ -297,10 +297,10 @@ def test_a_refusal_names_the_columns_found_and_those_accepted() -> None:
      ("LREAL", "float64"), ("无符号16位整数", "uint16"), ("Vorzeichenlos 16 Bit", "uint16"),
      ("holding", None), ("", None)],
 )  # fmt: skip
-def test_types_as_makers_name_them(text: str, ours: str | None) -> None:
-    found = type_of(text)
+def test_vendor_type_names(text: str, ours: str | None) -> None:
+    parsed = type_of(text)
 
-    assert (found.name if found else None) == ours
+    assert (parsed.name if parsed else None) == ours
 
 
 @pytest.mark.parametrize(
@@ -310,15 +310,15 @@ def test_types_as_makers_name_them(text: str, ours: str | None) -> None:
      ("4x", "hr"), ("Discrete Input", "di"), ("Coil", "co"),
      ("Haltespannung", None), ("7", None), ("01/03", None), ("1" * 60, None)],
 )  # fmt: skip
-def test_tables_as_makers_name_them(text: str, table: str | None) -> None:
-    ours = {
+def test_vendor_table_names(text: str, table: str | None) -> None:
+    tables = {
         "hr": Table.HOLDING_REGISTERS,
         "ir": Table.INPUT_REGISTERS,
         "di": Table.DISCRETE_INPUTS,
         "co": Table.COILS,
     }
 
-    assert table_of(text) is (ours[table] if table else None)
+    assert table_of(text) is (tables[table] if table else None)
 
 
 @pytest.mark.parametrize(
@@ -326,7 +326,7 @@ def test_tables_as_makers_name_them(text: str, table: str | None) -> None:
     [("0.1", 0.1), ("0,1", 0.1), ("1/10", 0.1), ("x0.1", 0.1), ("/10", 0.1), ("÷ 100", 0.01), ("10^-2", 0.01),
      ("10⁻¹", 0.1), ("1E-1", 0.1), ("V", None), ("2026-01-02", None), ("10%", None)],
 )  # fmt: skip
-def test_factors_as_people_write_them(text: str, factor: float | None) -> None:
+def test_factor_notations(text: str, factor: float | None) -> None:
     assert parse_factor(text) == factor
 
 
@@ -342,11 +342,11 @@ def test_units_with_and_without_a_factor(text: str, factor: float | None, unit: 
     assert parse_unit(text)[:2] == (factor, unit)
 
 
-def test_a_number_that_can_be_two_is_refused_unless_the_table_tells() -> None:
+def test_ambiguous_number_is_rejected_unless_the_decimal_mark_is_known() -> None:
     assert parse_number("1.234", DecimalMark.POINT) == 1.234
     assert parse_number("1.234", DecimalMark.COMMA) == 1234
     assert parse_number("1.234,5", DecimalMark.COMMA) == 1234.5
-    with pytest.raises(ValueError, match=r"which may be 1234 or 1\.234"):
+    with pytest.raises(ValueError, match=r"which could be 1234 or 1\.234"):
         parse_number("1.234", DecimalMark.UNKNOWN)
 
 
@@ -367,14 +367,14 @@ _TITLES = st.sampled_from(
     st.sampled_from(",;\t|"),
 )
 @settings(max_examples=200, deadline=None)
-def test_no_table_however_odd_breaks_the_importer(
+def test_arbitrary_table_does_not_crash_the_importer(
     titles: list[str], rows: list[list[str]], mark: str
 ) -> None:
-    """A draft or a reason; and each row with something in it is a tag or has a remark."""
+    """Any table results in a draft in which every tag has an address."""
     text = "\n".join(mark.join(row) for row in [["Name", "Address", *titles], *rows])
     draft = read(text.encode(), "x")
 
-    assert all(tag.keys["at"] for one in draft.templates.values() for tag in one.tags.values())
+    assert all(tag.keys["at"] for template in draft.templates.values() for tag in template.tags.values())
 
 
 # Workbooks
@@ -399,7 +399,7 @@ def rows(*listed: list[object]) -> Fill:
     return fill
 
 
-def test_all_sheets_of_a_workbook_are_read_or_the_one_that_is_named() -> None:
+def test_all_sheets_are_read_unless_one_is_selected() -> None:
     data = workbook(
         ("Cover", rows(["EM-300"])),
         ("Input registers", rows(["Address", "Name", "Type"], [5, "Voltage", "U16"])),
@@ -412,13 +412,16 @@ def test_all_sheets_of_a_workbook_are_read_or_the_one_that_is_named() -> None:
         "Voltage": "ir:5",
         "Setpoint": "hr:5",
     }
-    assert any(str(one).startswith("list.xlsx (Cover):1:1: no row here names") for one in draft.remarks)
+    assert any(
+        str(remark).startswith("list.xlsx (Cover):1:1: no header row with name and address")
+        for remark in draft.remarks
+    )
     assert set(tags_in(read(data, "list.xlsx", sheet="Holding registers"))) == {"Setpoint"}
     with pytest.raises(ConfigError, match="found no sheet 'Nope', expected one of Cover, Input registers"):
         read(data, "list.xlsx", sheet="Nope")
 
 
-def test_merged_cells_of_a_workbook_and_cells_that_are_no_numbers() -> None:
+def test_merged_and_non_numeric_cells_of_a_workbook() -> None:
     def fill(book: Any, sheet: Any) -> None:
         sheet.merge_range(0, 0, 0, 4, "EM-300, firmware 2.1")
         rows()(book, sheet)
@@ -432,23 +435,24 @@ def test_merged_cells_of_a_workbook_and_cells_that_are_no_numbers() -> None:
         sheet.write_row(6, 0, [40005, "Wrong", "U16", "A"])
         sheet.write_formula(6, 4, "=1/0", None, "#DIV/0!")
         sheet.write_row(7, 1, ["Dated", "U16", "A", 1])
-        sheet.write_datetime(7, 0, datetime.datetime(2026, 2, 1), book.add_format({"num_format": "dd.mm.yy"}))  # noqa: DTZ001 - as spreadsheets have it
+        # as spreadsheets have it
+        sheet.write_datetime(7, 0, datetime.datetime(2026, 2, 1), book.add_format({"num_format": "dd.mm.yy"}))  # noqa: DTZ001
 
     draft = read(workbook(("List", fill)), "list.xlsx")
 
     assert {name: (keys["at"], keys["scale"], keys["unit"]) for name, keys in tags_in(draft).items()} == {
         f"L{at + 1}": (f"hr:{at}", 0.1, "V") for at in range(3)
     }
-    said = "\n".join(map(str, draft.remarks))
-    assert "list.xlsx:6:1: 'Share' is left out: found '10%'" in said
-    assert "list.xlsx:7:1: 'Wrong' is left out: found '#DIV/0!'" in said
-    assert "list.xlsx:8:1: 'Dated' is left out: found 'date 2026-02-01'" in said
+    remarks = "\n".join(map(str, draft.remarks))
+    assert "list.xlsx:6:1: 'Share' is skipped: found '10%'" in remarks
+    assert "list.xlsx:7:1: 'Wrong' is skipped: found '#DIV/0!'" in remarks
+    assert "list.xlsx:8:1: 'Dated' is skipped: found 'date 2026-02-01'" in remarks
 
 
 @pytest.mark.long
 @reaches("drivers.modbus.tools.importing.table.workbook._UNPACKED_MAX")
-def test_a_workbook_that_is_too_large_is_refused_before_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(subprocess, "run", None)  # nobody starts the process that reads workbooks
+def test_oversized_workbook_is_rejected_before_parsing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(subprocess, "run", None)  # the workbook reader process must not be started
     bomb = io.BytesIO()
     with zipfile.ZipFile(bomb, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("xl/workbook.xml", b"0" * 100_000_000)
@@ -458,17 +462,17 @@ def test_a_workbook_that_is_too_large_is_refused_before_it_is_read(monkeypatch: 
 
 
 @pytest.mark.long
-def test_a_cell_far_away_costs_no_memory_of_ours() -> None:
+def test_distant_cell_does_not_exhaust_memory() -> None:
     def fill(_: Any, sheet: Any) -> None:
         sheet.write_row(0, 0, ["Name", "Address", "Type"])
         sheet.write(1_048_575, 90, "far")
 
-    with pytest.raises(ConfigError, match="takes too much memory or time"):
+    with pytest.raises(ConfigError, match="needs too much memory or time"):
         read(workbook(("List", fill)), "list.xlsx")
 
 
 @pytest.mark.parametrize("data", [b"PK\x03\x04", b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1" + b"x" * 600])
-def test_a_damaged_workbook_is_refused(data: bytes) -> None:
+def test_damaged_workbook_is_rejected(data: bytes) -> None:
     with pytest.raises(ConfigError, match=r"found a (damaged )?workbook"):
         read(data, "list.xlsx")
 
@@ -483,5 +487,5 @@ def test_the_command_reads_workbooks_and_takes_the_options(tmp_path: Path) -> No
 
     assert done.exit_code == 0
     assert 'x: {at: "hr:30775", type: uint16, scale: 10}' in done.stdout
-    refused = CliRunner().invoke(cli, ["import", "telegraf", str(path), "--sheet", "A"])
-    assert refused.exit_code != 0
+    rejected = CliRunner().invoke(cli, ["import", "telegraf", str(path), "--sheet", "A"])
+    assert rejected.exit_code != 0

@@ -1,4 +1,4 @@
-"""The plant's registers say what configs/demo/README.md says, and writes reach the plant."""
+"""The plant's registers match configs/demo/README.md, and writes reach the plant."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def cdab(pair: tuple[int, ...]) -> float:
     return value
 
 
-def test_the_boilers_map() -> None:
+def test_boiler_register_map() -> None:
     plant, registers = made()
     plant.boiler.burner, plant.boiler.water_c, plant.boiler.pressure_bar = 0.455, 65.24, 1.5
     plant.boiler.state, plant.boiler.setpoint_c = BoilerState.HEATING, 72.5
@@ -50,7 +50,7 @@ def test_the_boilers_map() -> None:
     assert words(registers, 1, HOLDING, 1, 1) == (0b1000,), "bit 3 is low water, bit 0 the pump"
 
 
-def test_the_tanks_map() -> None:
+def test_tank_register_map() -> None:
     plant, registers = made()
     plant.tank.level_m, plant.tank.pump_s, plant.tank.valve = 2.0, 12_345_678 * 3600.0, 0.333
     plant.tank.pump_running, plant.tank.pump_enabled = True, True
@@ -64,7 +64,7 @@ def test_the_tanks_map() -> None:
     assert registers.read_bits(2, Table.COILS, 0, 1) == b"\x01"
 
 
-def test_the_meters_map() -> None:
+def test_meter_register_map() -> None:
     plant, registers = made()
     plant.step(1.0, silent)
     registers.refresh(silent)
@@ -102,7 +102,7 @@ def test_written_setpoints_reach_the_plant() -> None:
         (3, 0, "0000", ExceptionCode.ILLEGAL_DATA_ADDRESS),
     ],
 )
-def test_refused_writes_change_nothing(unit: int, start: int, data: str, code: ExceptionCode) -> None:
+def test_rejected_writes_change_nothing(unit: int, start: int, data: str, code: ExceptionCode) -> None:
     plant, registers = made()
     before = Plant()
     assert registers.write_registers(unit, start, bytes.fromhex(data)) is code
@@ -117,13 +117,13 @@ def test_reading_beyond_the_map_is_an_illegal_address() -> None:
 
 
 @given(st.floats(width=32, allow_nan=False, allow_infinity=False))
-def test_floats_come_back(value: float) -> None:
+def test_floats_round_trip(value: float) -> None:
     assert struct.unpack(">f", struct.pack(">2H", *float_abcd(value)))[0] == value
     assert float_cdab(value) == float_abcd(value)[::-1]
 
 
 @given(st.integers(0, 2**32 - 1))
-def test_counters_come_back(value: int) -> None:
+def test_counters_round_trip(value: int) -> None:
     low, high = uint32_cdab(value)
     assert high << 16 | low == value
     first, second = bcd32(value)

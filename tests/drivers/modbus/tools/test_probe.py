@@ -1,4 +1,4 @@
-"""`gateway probe`: what it prints, word for word; what it refuses to send; exit codes."""
+"""`gateway probe`: its exact output, the requests that it rejects, and its exit codes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ templates:
 
 @pytest.fixture(scope="module")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """A simulated pump that shows 1482.5, -2 and "on"."""
+    """Yield the address of a simulated pump with the values 1482.5, -2 and "on"."""
     path = tmp_path_factory.mktemp("map") / "pump.yaml"
     path.write_text(MAP)
     with simulator("--map", str(path), "--listen", "127.0.0.1:0") as running:
@@ -63,7 +63,7 @@ GOLDEN = {
 
 
 @pytest.mark.parametrize("name", GOLDEN)
-def test_what_is_printed(name: str, address: str) -> None:
+def test_output_matches_the_golden_file(name: str, address: str) -> None:
     done = run("probe", "--host", address, "1", *GOLDEN[name])
     assert done.stderr == ""
     assert done.returncode == (1 if name == "refused" else 0)
@@ -71,40 +71,40 @@ def test_what_is_printed(name: str, address: str) -> None:
     text = "\n".join(line.rstrip() for line in text.splitlines()) + "\n"
     path = CASES / f"{name}.txt"
     assert text == path.read_text()
-    shown = [line for line in text.splitlines() if not line.startswith("<")]  # answers wrap
-    assert max(map(len, shown)) <= 80
+    lines = [line for line in text.splitlines() if not line.startswith("<")]  # response lines wrap
+    assert max(map(len, lines)) <= 80
 
 
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        (("hr:10", "--write", "7"), "this may change something; --yes if it is meant"),
-        (("--pdu", "06 0000 0001"), "this may change something"),
-        (("--pdu", "08 0001 0000"), "this may change something"),
+        (("hr:10", "--write", "7"), "this may change the device's state; pass --yes to confirm"),
+        (("--pdu", "06 0000 0001"), "this may change the device's state"),
+        (("--pdu", "08 0001 0000"), "this may change the device's state"),
         (("hr:10", "--write", "x", "--yes"), "found 'x', expected a number"),
         (("hr:10", "--write", "70000", "--yes"), "expected raw 0..65535"),
-        (("ir:0", "--write", "1", "--yes"), "found a table that nothing writes"),
+        (("ir:0", "--write", "1", "--yes"), "found a read-only table"),
         (("hr:10", "--type", "flaot32"), "did you mean 'float32'"),
         (("hr:10", "--type", "string"), "length: the number of characters"),
         (("hr:65535", "--count", "2"), "all within 0..65535"),
         (("4",), "expected five or six digits"),
         ((), "found no ADDRESS"),
-        (("hr:0", "--pdu", "11"), "expected the PDU alone"),
+        (("hr:0", "--pdu", "11"), "expected only the PDU"),
         (("--pdu", "zz"), "found 'zz', expected hexadecimal digits"),
         (("--pdu", "03 00"), "expected a PDU"),
     ],
 )
-def test_what_makes_no_sense_is_not_sent(arguments: tuple[str, ...], words: str) -> None:
+def test_invalid_or_unconfirmed_request_is_not_sent(arguments: tuple[str, ...], words: str) -> None:
     done = run("probe", "--host", f"127.0.0.1:{dead_port()}", "1", *arguments, columns=200)
     assert done.returncode == 2, done.stdout
     assert words in done.stderr
 
 
-def test_wires_that_are_not_there_are_explained(tmp_path: Path) -> None:
+def test_unavailable_links_are_explained(tmp_path: Path) -> None:
     host = f"127.0.0.1:{dead_port()}"
     done = run("probe", "--host", host, "1", "hr:0")
     assert (done.returncode, done.stderr) == (
-        1, f"gateway: {host}: connection refused: nothing listens there\n",
+        1, f"gateway: {host}: connection refused: nothing is listening on that port\n",
     )  # fmt: skip
     done = run("probe", "1", "hr:0")
     assert "found no readable file" in done.stderr
@@ -117,7 +117,7 @@ def test_wires_that_are_not_there_are_explained(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_port_that_a_gateway_holds_is_explained() -> None:
+def test_port_in_use_by_a_gateway_is_explained() -> None:
     with simulator("--map", "configs/demo", "--pty") as running:
         port = running.addresses[0]
         line = ("--port", port, "--line", "19200-8N1")
@@ -131,41 +131,41 @@ def test_a_port_that_a_gateway_holds_is_explained() -> None:
         assert "SIM-" in read.stdout
 
 
-def test_silence_and_wrong_answers_are_told_apart(address: str) -> None:
+def test_timeouts_and_unexpected_responses_are_distinguished(address: str) -> None:
     del address
     exchange = Exchange(event=TimedOut(None, was_sent=True), sent=b"\1\2", received=b"\3\4", took_ns=10**9)
     lines = [line.plain for line in report.answered(b"\3\0\0\0\1", exchange, timeout_ns=10**9)]
-    assert lines == ["< no answer within 1000 ms", "  what was heard:", "  03 04"]
+    assert lines == ["< no response within 1000 ms", "  bytes received:", "  03 04"]
     with simulator("--map", "configs/demo", "--listen", "127.0.0.1:0") as running:
-        for rule, words in (
-            ("silence", "no answer within 200 ms"),
-            ("close", "the connection was lost"),
-            ("wrong_unit", "a wrong answer: found unit 2"),
+        for rule, expected in (
+            ("silence", "no response within 200 ms"),
+            ("close", "connection lost"),
+            ("wrong_unit", "unexpected response: found unit 2"),
         ):
             running.tell("clear")
             running.tell(f"fault {rule}")
             host = running.addresses[0]
             done = run("probe", "--host", host, "1", "hr:0", "--timeout", "200ms", columns=200)
             assert done.returncode == 1
-            assert words in done.stdout
+            assert expected in done.stdout
 
 
-def test_a_value_that_does_not_read_back_is_said(address: str) -> None:
+def test_read_back_mismatch_is_reported(address: str) -> None:
     del address
     device = _Stubborn()
     with device as port:
         done = run("probe", "--host", f"127.0.0.1:{port}", "1", "hr:0", "--write", "5", "--yes")
     assert done.returncode == 1
-    assert "the device shows another value than the one written" in done.stdout
+    assert "the value read back differs from the value written" in done.stdout
 
 
 class _Stubborn:
-    """Confirms a write and shows 9 whatever was written."""
+    """A device that confirms every write but always reads 9."""
 
     def __enter__(self) -> int:
         self._loop = asyncio.new_event_loop()
 
-        async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.suppress(asyncio.IncompleteReadError):
                 while True:
                     request = await reader.readexactly(12)
@@ -173,7 +173,7 @@ class _Stubborn:
                     writer.write(request[:4] + (len(pdu) + 1).to_bytes(2, "big") + request[6:7] + pdu)
             writer.close()
 
-        server = self._loop.run_until_complete(asyncio.start_server(answer, "127.0.0.1", 0))
+        server = self._loop.run_until_complete(asyncio.start_server(serve, "127.0.0.1", 0))
         self._server = server
         self._thread = threading.Thread(target=self._loop.run_forever)
         self._thread.start()
@@ -192,19 +192,19 @@ WRITES = ["05 0000 ff00", "10 0000 0001 02 0001", "16 0000 0000 0000", "41 00", 
 
 
 @pytest.mark.parametrize("pdu", READS)
-def test_reads_are_sent_without_asking(pdu: str) -> None:
+def test_reads_need_no_confirmation(pdu: str) -> None:
     assert not changes_something(raw_pdu(pdu))
 
 
 @pytest.mark.parametrize("pdu", WRITES)
-def test_everything_else_is_not(pdu: str) -> None:
+def test_other_functions_need_confirmation(pdu: str) -> None:
     assert changes_something(raw_pdu(pdu))
 
 
-def test_wrong_pdus_are_refused() -> None:
-    for wrong in ("", "00", "80 01", "03", "0g"):
+def test_invalid_pdus_are_rejected() -> None:
+    for invalid in ("", "00", "80 01", "03", "0g"):
         with pytest.raises(BadQuestion, match="--pdu"):
-            raw_pdu(wrong)
+            raw_pdu(invalid)
 
 
 def test_several_values_of_a_type() -> None:
@@ -218,16 +218,16 @@ def test_several_values_of_a_type() -> None:
 @pytest.mark.interop
 def test_a_pymodbus_server_with_holes_is_probed_and_scanned(tmp_path: Path) -> None:
     require("pymodbus")
-    held = {0: [11, 12, 13], 100: list(range(1, 31)), 300: [7]}
-    with pymodbus_server(unit=1, bits=[[True] * 20, [False] * 9], words=[held, {5: [55, 56]}]) as port:
+    holding = {0: [11, 12, 13], 100: list(range(1, 31)), 300: [7]}
+    with pymodbus_server(unit=1, bits=[[True] * 20, [False] * 9], words=[holding, {5: [55, 56]}]) as port:
         host = f"127.0.0.1:{port}"
         done = run("probe", "--host", host, "1", "hr:0", "--count", "3")
         assert done.returncode == 0, done.stdout + done.stderr
         assert "< 3 registers 000b 000c 000d" in done.stdout
-        refused = run("probe", "--host", host, "1", "hr:3", columns=200)
-        assert (refused.returncode, "refused: exception 2" in refused.stdout) == (1, True)
+        rejected = run("probe", "--host", host, "1", "hr:3", columns=200)
+        assert (rejected.returncode, "refused: exception 2" in rejected.stdout) == (1, True)
         ranges = ("hr:0-400", "ir:0-400", "co:0-100", "di:0-100")
-        options = [word for one in ranges for word in ("--range", one)]
+        options = [argument for address_range in ranges for argument in ("--range", address_range)]
         site = tmp_path / "gateway.yaml"
         scanned = run(
             "scan", "modbus", "--host", host, "--units", "1", "--step", "1", *options, "--out", str(site)
@@ -237,37 +237,37 @@ def test_a_pymodbus_server_with_holes_is_probed_and_scanned(tmp_path: Path) -> N
         checked = run("check", str(tmp_path))
         assert (checked.returncode, checked.stderr) == (0, "")
         text = site.read_text()
-    for words in (
+    for expected in (
         "holding registers 0..2",
         "holding registers 100..129",
         "holding registers 300",
         "#    56  0x0038",
     ):
-        assert f"# {words}\n" in text or f"{words}\n" in text
+        assert f"# {expected}\n" in text or f"{expected}\n" in text
 
 
 @pytest.mark.long
-def test_a_simulated_site_is_scanned_as_a_person_would(tmp_path: Path) -> None:
+def test_scan_of_a_simulated_site_gives_a_valid_configuration(tmp_path: Path) -> None:
     with simulator("--map", "configs/demo", "--listen", "127.0.0.1:0") as running:
         host = running.addresses[0]
         done = run("scan", "modbus", "--host", host)
         assert done.returncode == 0, done.stderr
-        assert "3 of them answer: 1, 2, 3" in done.stderr
+        assert "3 of them responded: 1, 2, 3" in done.stderr
         assert "unit 3 (Edge Gateway simulator): 24 holding registers" in done.stderr
         (tmp_path / "gateway.yaml").write_text(done.stdout)
         assert run("check", str(tmp_path)).returncode == 0
-        nobody = run("scan", "modbus", "--host", host, "--units", "9-10")
-        assert (nobody.returncode, "# no unit answered" in nobody.stdout) == (1, True)
+        empty = run("scan", "modbus", "--host", host, "--units", "9-10")
+        assert (empty.returncode, "# no unit responded" in empty.stdout) == (1, True)
 
 
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
         (("--units", "1-300"), "found '1-300', expected units from 0 to 255"),
-        (("--range", "hr:9-1"), "from low to high in one table"),
+        (("--range", "hr:9-1"), "in ascending order within one table"),
         (("--range", "xx:1"), "expected one of co, di, hr, ir"),
     ],
 )
-def test_scans_that_make_no_sense(arguments: tuple[str, ...], words: str) -> None:
+def test_invalid_scan_arguments_are_rejected(arguments: tuple[str, ...], words: str) -> None:
     done = run("scan", "modbus", "--host", f"127.0.0.1:{dead_port()}", *arguments, columns=200)
     assert (done.returncode, words in done.stderr) == (2, True), done.stderr

@@ -1,4 +1,4 @@
-"""The simulator as a process: readiness, its lines, exit codes; clients nobody here wrote."""
+"""The simulator as a process: readiness, output, exit codes, and third-party clients."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def mbpoll(*arguments: str) -> str:
 
 
 def run(*arguments: str) -> Done:
-    """One that ends before it serves anything."""
+    """Run a simulator command that exits on its own."""
     return gateway("simulate", "modbus", *arguments, columns=200)
 
 
@@ -79,7 +79,7 @@ def test_mbpoll_reads_and_writes_a_file_of_templates_over_tcp(map_file: str) -> 
         assert re.search(r"\[3\]:\s+1", mbpoll("-a", "1", "-r", "3", "-t", "0", *tcp))
         assert "Illegal data address" in mbpoll("-a", "1", "-r", "11", "-t", "4", *tcp)
         assert re.search(r"\[0\]:", mbpoll("-a", "2", "-r", "0", "-t", "3:int", *tcp))
-        # what is typed takes effect
+        # interactive commands take effect
         assert running.tell("set pump/speed 77.5") == "pump/speed = 77.5, until `release pump/speed`"
         assert re.search(r"\[0\]:\s+77.5", mbpoll("-a", "1", "-r", "0", "-t", "4:float", *tcp))
         assert running.tell("fault exception,unit=2,code=6") == "fault 1: kind=exception,unit=2,code=6"
@@ -129,7 +129,7 @@ def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: 
         more = ["--pty"]
     if transport == "tls":
         authority = Authority(tmp_path, "authority")
-        (cert, key), ours = authority.issue("plc"), authority.issue("client")
+        (cert, key), client_files = authority.issue("plc"), authority.issue("client")
         more += ["--cert", str(cert), "--key", str(key), "--ca", str(authority.file)]
 
     async def talk(address: str) -> None:
@@ -142,7 +142,7 @@ def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: 
             )
         elif transport == "tls":
             context = ssl.create_default_context(cafile=authority.file)
-            context.load_cert_chain(*ours)
+            context.load_cert_chain(*client_files)
             client = AsyncModbusTlsClient(host, port=int(port), sslctx=context, timeout=patience(3))
         else:
             client = AsyncModbusTcpClient(
@@ -156,20 +156,21 @@ def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: 
             assert not (await client.write_coil(3, True, device_id=1)).isError()
             assert (await client.read_coils(3, count=1, device_id=1)).bits[0]
             assert (await client.read_holding_registers(500, count=1, device_id=1)).exception_code == 2
-            found = await client.read_device_information(device_id=1)
-            assert found.information[1] == b"simulator"
+            response = await client.read_device_information(device_id=1)
+            assert response.information[1] == b"simulator"
         finally:
             if client.ctx.transport is not None:
-                client.ctx.transport.abort()  # `close` alone leaves it to a loop that ends
+                # `close` alone defers this to an event loop that is about to stop
+                client.ctx.transport.abort()
             client.close()
-            for _ in range(3):  # turns of the loop until the socket is closed
+            for _ in range(3):  # run the event loop until the socket is closed
                 await asyncio.sleep(0)
 
     with simulator("--map", map_file, "--transport", transport, *more) as running:
         asyncio.run(talk(running.addresses[0]))
 
 
-def test_every_link_of_a_configuration_is_served_where_it_belongs(tmp_path: Path) -> None:
+def test_every_link_of_a_configuration_is_served(tmp_path: Path) -> None:
     links = (
         "a: {driver: modbus, host: 10.9.9.9}, "
         "b: {driver: modbus, transport: rtu, port: /dev/ttyNONE, serial: 9600-8N1}"
@@ -196,11 +197,11 @@ def test_a_map_by_its_name_and_by_its_file() -> None:
 
 
 @pytest.mark.long
-def test_it_ends_by_itself_by_a_signal_and_by_a_word() -> None:
+def test_exits_on_timeout_signal_or_quit_command() -> None:
     done = run("--map", DEMO, "--listen", "127.0.0.1:0", "--for", "300ms")
     assert done.returncode == 0
     assert re.fullmatch(
-        r"listening on tcp .*\n0 requests in .*: 0 refused, 0 not answered, 0 faults injected\n", done.stdout
+        r"listening on tcp .*\n0 requests in .*: 0 rejected, 0 unanswered, 0 faults injected\n", done.stdout
     )
     with simulator("--map", DEMO, "--listen", "127.0.0.1:0") as running:
         running.process.send_signal(signal.SIGTERM)
@@ -210,9 +211,9 @@ def test_it_ends_by_itself_by_a_signal_and_by_a_word() -> None:
         assert running.process.wait(patience(10)) == 0
 
 
-def test_what_cannot_be_served_is_said_with_its_own_exit_code(tmp_path: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
+def test_startup_errors_have_distinct_exit_codes(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as occupied:
+        port = occupied.getsockname()[1]
         done = run("--map", DEMO, "--listen", f"127.0.0.1:{port}")
     assert done.returncode == 1
     assert f"cannot listen on 127.0.0.1:{port}: [Errno 98]" in done.stderr or "in use" in done.stderr
@@ -223,28 +224,28 @@ def test_what_cannot_be_served_is_said_with_its_own_exit_code(tmp_path: Path) ->
     done = run("--map", str(tmp_path))
     assert done.returncode == 78
     assert "gateway.yaml:5:" in done.stderr
-    for wrong, words in (
+    for arguments, expected in (
         (("--fault", "dorp"), "did you mean 'drop'"),
         (("--listen", "x:y"), "the port 'y'"),
-        (("--listen", "127.0.0.1:0", "--pty"), "exclude each other"),
-        (("--pty", "--transport", "tcp"), "on a line it is rtu or ascii"),
+        (("--listen", "127.0.0.1:0", "--pty"), "are mutually exclusive"),
+        (("--pty", "--transport", "tcp"), "use rtu or ascii"),
         (("--transport", "tls"), "no ca"),
     ):
-        done = run("--map", DEMO, *wrong)
-        assert done.returncode == 2, wrong
-        assert words in done.stderr
+        done = run("--map", DEMO, *arguments)
+        assert done.returncode == 2, arguments
+        assert expected in done.stderr
     assert "expected one of DIR, --map FILE or --config DIR" in run().stderr
 
 
-def test_a_gateway_on_this_machine_finds_its_devices_without_a_word(tmp_path: Path) -> None:
+def test_default_ports_match_a_gateway_on_the_same_host(tmp_path: Path) -> None:
     hosts = {"near": "127.0.0.1:15021", "far": "10.0.0.1:15022", "low": "127.0.0.1"}
     links = ", ".join(f'{name}: {{driver: modbus, host: "{host}"}}' for name, host in hosts.items())
     devices = ", ".join(f"d{name}: {{link: {name}, unit: 1, use: pump}}" for name in hosts)
     (tmp_path / "gateway.yaml").write_text(site(links, devices))
-    found = modbus_links(load_map(tmp_path), None)
+    site_links = modbus_links(load_map(tmp_path), None)
 
     def ports(options: Options) -> dict[str, int]:
-        return {one.name: one.place.port for one in simulated(found, options)}
+        return {link.name: link.place.port for link in simulated(site_links, options)}
 
     assert ports(Options()) == {"near": 15021, "far": 5021, "low": 5022}
     assert ports(Options(listen=HostPort("127.0.0.1", 7000))) == {"near": 7000, "far": 7001, "low": 7002}
@@ -272,21 +273,21 @@ def test_the_table_fits_the_terminal(width: int) -> None:
     lines = captured.get().splitlines()
     assert max(map(len, lines)) <= width
     text = "\n".join(lines)
-    for words in (
+    for expected in (
         "3 requests",
         "unit 2 write register 0 = 0001 → refused: exception 2",
-        "→ no answer",
+        "→ no response",
         " > fault dro",
     ):
-        assert words in text, text
+        assert expected in text, text
     assert re.search(r"fault 1 +kind=exception,unit=2,code=4,probability=0.5 +struck 0", text)
 
 
-def test_a_line_is_typed_corrected_and_taken() -> None:
-    taken: list[str] = []
-    prompt = Prompt(taken.append)
+def test_prompt_edits_and_submits_lines() -> None:
+    submitted: list[str] = []
+    prompt = Prompt(submitted.append)
     prompt.feed("fault drox\x7f")
     assert prompt.typed == "fault dro"
     prompt.feed("p\rcl\x15quit\n\x1b")
-    assert taken == ["fault drop", "quit"]
+    assert submitted == ["fault drop", "quit"]
     assert prompt.typed == ""

@@ -1,4 +1,4 @@
-"""The driver in front of a device that does every wrong thing there is: it never shows a wrong value."""
+"""The driver never publishes a wrong value, whichever fault the simulated device injects."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TAGS = """
 VALUES = {"a": 1111, "b": 2.5, "c": -333333, "d": 4444, "e": True, "sp": 55}
 TRANSPORTS = ("tcp", "rtu_over_tcp", "ascii_over_tcp")
 ONLY = {Kind.CRC: TRANSPORTS[1:], Kind.WRONG_TRANSACTION: TRANSPORTS[:1]}
-# What a driver that is asked once a second makes of each, when every answer is spoiled so.
+# Effect of each fault on a driver that polls once per second, if it hits every response.
 HARMLESS = {"delay,time=100ms", "split", "split,pieces=64,time=5ms", "glue"}
 HARMFUL = {
     "silence", "exception,code=4", "exception,code=2", "drop", "delay,time=900ms", "garbage",
@@ -37,17 +37,17 @@ CASES = [
 
 
 def site(transport: str) -> str:
-    patience = "timeout: 300ms, attempts: 2, reconnect: {max: 2s}"
-    link = f"{{driver: modbus, transport: {transport}, host: 10.0.0.5, {patience}}}"
-    one = "{link: plc, unit: %d, demote: {after: 20, retry: 1s}, use: t}"
+    timeouts = "timeout: 300ms, attempts: 2, reconnect: {max: 2s}"
+    link = f"{{driver: modbus, transport: {transport}, host: 10.0.0.5, {timeouts}}}"
+    template = "{link: plc, unit: %d, demote: {after: 20, retry: 1s}, use: t}"
     return (
         f"links: {{plc: {link}}}\ntemplates:\n  t:{TAGS.replace(chr(10), chr(10) + '  ')}\n"
-        f"devices:\n  p: {one % 1}\n  q: {one % 2}\n"
+        f"devices:\n  p: {template % 1}\n  q: {template % 2}\n"
     )
 
 
 def held(transport: str, *, offset: int = 0) -> SimulatedPlc:
-    """Both units show numbers that are in no other place: one taken for another shows."""
+    """Return a PLC in which every numeric value is unique, so that any mix-up is visible."""
     plc = SimulatedPlc(site(transport), transport=transport)
     for device, more in (("p", 0), ("q", 7 + offset)):
         for tag, value in VALUES.items():
@@ -56,7 +56,7 @@ def held(transport: str, *, offset: int = 0) -> SimulatedPlc:
 
 
 def wrong(rig: Rig) -> list[object]:
-    """Everything shown that is not what the device has."""
+    """Return all published values that differ from the device's."""
     expected = {f"p/{tag}": value for tag, value in VALUES.items()}
     expected |= {f"q/{tag}": value if isinstance(value, bool) else value + 7 for tag, value in VALUES.items()}
     return [row for row in rig.shown.history if row[2] is not None and row[2] != expected[row[1]]]
@@ -68,7 +68,7 @@ def test_there_is_a_case_for_every_kind() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(("transport", "rule"), CASES)
-def test_nothing_wrong_is_shown_and_it_is_well_again_afterwards(transport: str, rule: str) -> None:
+def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: str) -> None:
     plc = held(transport)
 
     async def script(rig: Rig) -> None:
@@ -83,7 +83,7 @@ def test_nothing_wrong_is_shown_and_it_is_well_again_afterwards(transport: str, 
         else:
             assert all(quality.startswith("bad") for quality in qualities), qualities
         plc.faults.clear()
-        if "code=2" in rule:  # refused addresses are asked again every hour and after a reconnect
+        if "code=2" in rule:  # rejected addresses are retried hourly and after a reconnect
             plc.network.wire.close_by_peer()
         await asyncio.sleep(30)
         assert {quality for _value, quality in rig.shown.points.values()} == {"good"}, rig.shown.points
@@ -93,11 +93,12 @@ def test_nothing_wrong_is_shown_and_it_is_well_again_afterwards(transport: str, 
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-def test_a_mixture_of_all_faults_shows_nothing_wrong(transport: str) -> None:
+def test_mixed_faults_cause_no_wrong_values(transport: str) -> None:
     plc = held(transport)
 
     async def script(rig: Rig) -> None:
-        # On a line later answers than twice the time-out are taken for others: see quality.yaml, exempt.
+        # On a serial line, a response later than twice the timeout is misattributed: see `exempt` in
+        # quality.yaml.
         rules = sorted(HARMLESS | HARMFUL - {"delay,time=900ms"} | {"delay,time=500ms"})
         for rule in rules:
             if transport in ONLY.get(Kind(rule.partition(",")[0]), TRANSPORTS):
@@ -112,8 +113,8 @@ def test_a_mixture_of_all_faults_shows_nothing_wrong(transport: str) -> None:
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-def test_a_lost_answer_to_a_write_is_not_called_a_failure(transport: str) -> None:
-    """The register was written: to say that it was not would be a lie."""
+def test_lost_write_response_is_not_reported_as_a_failure(transport: str) -> None:
+    """The register was written, so reporting a failure would be wrong."""
     plc = held(transport)
 
     async def script(rig: Rig) -> None:

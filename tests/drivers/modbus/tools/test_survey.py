@@ -1,4 +1,4 @@
-"""Scanning: ranges found by few reads, units that answer, a draft that loads; nothing is ever written."""
+"""Device scanning finds ranges and units in few reads, produces a valid draft, and never writes."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ HR, IR, CO, DI = Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS, Table.COILS, Ta
 LINK = ModbusLink.model_validate({"driver": "modbus", "host": "10.0.0.1:502"})
 
 
-def play(there: set[int], first: int, last: int, *, step: int, most: int = 125) -> tuple[list[Range], int]:
-    """The ranges that a search finds in a device, and its requests. `most`: what the device gives at once."""
+def play(present: set[int], first: int, last: int, *, step: int, most: int = 125) -> tuple[list[Range], int]:
+    """Search a device and return the ranges found and the request count. `most` is its maximum read size."""
     steps = search(first, last, read_max=125, step=step)
     requests = 0
     try:
@@ -37,7 +37,7 @@ def play(there: set[int], first: int, last: int, *, step: int, most: int = 125) 
             assert first <= read.start <= read.start + read.size - 1 <= last
             if read.size > most:
                 verdict = Verdict.TOO_MANY
-            elif all(at in there for at in range(read.start, read.start + read.size)):
+            elif all(at in present for at in range(read.start, read.start + read.size)):
                 verdict = Verdict.THERE
             else:
                 verdict = Verdict.NOT_THERE
@@ -46,14 +46,14 @@ def play(there: set[int], first: int, last: int, *, step: int, most: int = 125) 
         return end.value, requests
 
 
-def runs(there: set[int]) -> list[Range]:
-    found: list[Range] = []
-    for at in sorted(there):
-        if found and found[-1].last == at - 1:
-            found[-1] = Range(found[-1].first, at)
+def runs(present: set[int]) -> list[Range]:
+    ranges: list[Range] = []
+    for at in sorted(present):
+        if ranges and ranges[-1].last == at - 1:
+            ranges[-1] = Range(ranges[-1].first, at)
         else:
-            found.append(Range(at, at))
-    return found
+            ranges.append(Range(at, at))
+    return ranges
 
 
 spans = st.lists(st.tuples(st.integers(0, 950), st.sampled_from([1, 2, 3, 8, 9, 20, 60, 200])), max_size=8)
@@ -61,13 +61,13 @@ spans = st.lists(st.tuples(st.integers(0, 950), st.sampled_from([1, 2, 3, 8, 9, 
 
 @settings(max_examples=300, deadline=None)
 @given(parts=spans, step=st.sampled_from([1, 2, 8, 16]), most=st.sampled_from([125, 125, 60, 10]))
-def test_what_is_found_is_there_and_what_is_long_enough_is_found(
+def test_found_ranges_exist_and_long_enough_ranges_are_found(
     parts: list[tuple[int, int]], step: int, most: int
 ) -> None:
-    there = {at for start, size in parts for at in range(start, min(1000, start + size))}
-    found, _requests = play(there, 0, 999, step=step, most=most)
-    assert all(at in there for one in found for at in range(one.first, one.last + 1))
-    assert [one for one in runs(there) if one.size >= step and one not in found] == []
+    present = {at for start, size in parts for at in range(start, min(1000, start + size))}
+    ranges, _requests = play(present, 0, 999, step=step, most=most)
+    assert all(at in present for span in ranges for at in range(span.first, span.last + 1))
+    assert [span for span in runs(present) if span.size >= step and span not in ranges] == []
 
 
 @pytest.mark.parametrize(
@@ -80,8 +80,8 @@ def test_what_is_found_is_there_and_what_is_long_enough_is_found(
     ],
 )
 def test_it_takes_few_requests(there: list[int], expected: list[Range], requests_max: int) -> None:
-    found, requests = play(set(there), 0, 999, step=8)
-    assert found == expected
+    ranges, requests = play(set(there), 0, 999, step=8)
+    assert ranges == expected
     assert requests <= requests_max
 
 
@@ -98,15 +98,15 @@ def survey(
 ) -> tuple[list[UnitFound], Survey]:
     async def main() -> tuple[list[UnitFound], Survey]:
         plc.network.install()
-        async with OneShotClient(LINK, clock=LoopClock()) as asker:
-            found = Survey(asker, limits or Limits(), clock=LoopClock())
-            answering = await found.units(units, has_any=True)
+        async with OneShotClient(LINK, clock=LoopClock()) as client:
+            scanner = Survey(client, limits or Limits(), clock=LoopClock())
+            answering = await scanner.units(units, has_any=True)
             for unit in answering:
-                await found.identify(unit)
-                await found.tables(unit, wanted)
+                await scanner.identify(unit)
+                await scanner.tables(unit, wanted)
                 if is_parallel:
-                    await found.parallel(unit)
-            return answering, found
+                    await scanner.parallel(unit)
+            return answering, scanner
 
     result = run(main())
     assert {pdu[0] for pdu in plc.requests()} <= {1, 2, 3, 4, 17, 43}, "it never writes"
@@ -122,14 +122,14 @@ def loaded(text: str, folder: Path) -> list[str]:
 
 
 class Readable(Plc):
-    """Knows functions 1 to 4 and no other."""
+    """A PLC that supports only function codes 1 to 4."""
 
     def respond(self, unit: int, pdu: bytes) -> bytes:
         return super().respond(unit, pdu) if pdu[0] <= 4 else bytes((pdu[0] | 0x80, 1))
 
 
 class Sparse(Plc):
-    """Units 3 and 9 have some registers; there is neither identification nor any coil."""
+    """A PLC with a few registers on units 3 and 9, and no identification or coils."""
 
     def __init__(self) -> None:
         super().__init__(3, 9)
@@ -148,13 +148,13 @@ WANTED = [SearchRange(HR, 0, 499, 8), SearchRange(CO, 0, 99, 8)]
 def test_units_their_ranges_and_a_draft(tmp_path: Path) -> None:
     plc = Sparse()
     plc.silent = set(range(256)) - {3, 9}
-    found, made = survey(plc, units=list(range(1, 20)), wanted=WANTED)
-    assert [one.unit for one in found] == [3, 9]
-    (table,) = found[0].tables
+    units, scanner = survey(plc, units=list(range(1, 20)), wanted=WANTED)
+    assert [entry.unit for entry in units] == [3, 9]
+    (table,) = units[0].tables
     assert table.ranges == [Range(0, 4), Range(40, 41), Range(100, 129)]
     assert table.data[41] == 41
     assert table.note == ""
-    text = draft(LINK, "plc", found, made.notes, made="today")
+    text = draft(LINK, "plc", units, scanner.notes, made="today")
     assert '      hr41:    {at: "hr:41",    type: uint16}  #    41  0x0029\n' in text
     assert "repeat: {count: 20, stride: 1, first: 0}}  # all 0\n" in text
     names = loaded(text, tmp_path)
@@ -162,15 +162,15 @@ def test_units_their_ranges_and_a_draft(tmp_path: Path) -> None:
     assert {"unit-3/hr129", "unit-9/hr0.19"} <= set(names)
 
 
-def test_a_server_that_answers_for_every_unit_is_one_device() -> None:
+def test_server_that_responds_for_every_unit_is_one_device() -> None:
     plc = Readable()
     plc.reply = lambda plc, request: frame(request[0], request[1], plc.respond(1, request[2]))
-    found, made = survey(plc, units=list(range(1, 248)), wanted=[])
-    assert [one.unit for one in found] == [1]
-    assert made.notes == ["it answers for every unit, also for 201: taken for one device"]
+    units, scanner = survey(plc, units=list(range(1, 248)), wanted=[])
+    assert [entry.unit for entry in units] == [1]
+    assert scanner.notes == ["the server responds for every unit, even 201: treating it as one device"]
 
 
-def test_a_gateway_that_says_that_a_unit_is_missing_is_believed() -> None:
+def test_gateway_exception_marks_a_unit_as_missing() -> None:
     def reply(plc: Plc, request: Request) -> bytes:
         if request[1] == 5:
             return plc.answer((request[0], 1, request[2]))[:6] + b"\5" + plc.respond(1, request[2])
@@ -178,53 +178,53 @@ def test_a_gateway_that_says_that_a_unit_is_missing_is_believed() -> None:
 
     plc = Readable()
     plc.reply = reply
-    found, _made = survey(plc, units=list(range(1, 12)), wanted=[SearchRange(HR, 0, 300, 8)])
-    assert [one.unit for one in found] == [5]
-    assert found[0].tables[0].ranges == [Range(0, 199)]
+    units, _scanner = survey(plc, units=list(range(1, 12)), wanted=[SearchRange(HR, 0, 300, 8)])
+    assert [entry.unit for entry in units] == [5]
+    assert units[0].tables[0].ranges == [Range(0, 199)]
 
 
-def test_a_device_that_gives_few_at_once_is_asked_for_few(tmp_path: Path) -> None:
+def test_read_size_adapts_to_the_device_limit(tmp_path: Path) -> None:
     class Small(Readable):
         def respond(self, unit: int, pdu: bytes) -> bytes:
             if pdu[0] in {3, 4} and int.from_bytes(pdu[3:5], "big") > 20:
                 return bytes((pdu[0] | 0x80, 3))
             return super().respond(unit, pdu)
 
-    found, made = survey(Small(), units=[1], wanted=[SearchRange(HR, 0, 300, 8)])
-    assert found[0].tables[0].ranges == [Range(0, 199)]
-    assert 8 <= found[0].read_max <= 20
-    text = draft(LINK, "plc", found, made.notes, made="today")
-    assert f"max_registers: {found[0].read_max}" in text
+    units, scanner = survey(Small(), units=[1], wanted=[SearchRange(HR, 0, 300, 8)])
+    assert units[0].tables[0].ranges == [Range(0, 199)]
+    assert 8 <= units[0].read_max <= 20
+    text = draft(LINK, "plc", units, scanner.notes, made="today")
+    assert f"max_registers: {units[0].read_max}" in text
     assert len(loaded(text, tmp_path)) == 200
 
 
-def test_it_ends_when_its_requests_or_its_time_are_spent_and_says_where() -> None:
+def test_scan_stops_at_request_or_time_limit_and_reports_where() -> None:
     plc = Readable()
     limits = Limits(requests_max=50)
-    found, _made = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 1)], limits=limits)
-    (table,) = found[0].tables
+    units, _scanner = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 1)], limits=limits)
+    (table,) = units[0].tables
     assert table.ranges == [Range(0, 199)]
     assert table.note.startswith("not searched from hr:2")
     assert len(plc.asked) < 60
     plc = Readable()
     plc.delay_s = 0.2
-    found, _made = survey(
+    units, _scanner = survey(
         plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 1)], limits=Limits(time_max_ns=5 * 10**9)
     )
-    assert found[0].tables[0].note.startswith("not searched from")
+    assert units[0].tables[0].note.startswith("not searched from")
     assert len(plc.asked) < 40
 
 
-def test_a_device_that_is_silent_where_it_has_nothing_is_not_asked_for_ever() -> None:
+def test_scan_stops_if_device_ignores_illegal_addresses() -> None:
     plc = Readable()
     plc.reply = lambda plc, request: b"" if plc.respond(1, request[2])[0] & 0x80 else plc.answer(request)
-    found, _made = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 8)])
-    (table,) = found[0].tables
+    units, _scanner = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 8)])
+    (table,) = units[0].tables
     assert table.ranges == [Range(0, 199)]
-    assert "does not answer any more" in table.note
+    assert "stopped responding" in table.note
 
 
-def test_a_device_that_hangs_up_at_what_it_does_not_know_is_called_again() -> None:
+def test_reconnects_if_device_closes_on_unsupported_functions() -> None:
     plc = Sparse()
 
     def reply(plc: Plc, request: Request) -> bytes:
@@ -234,12 +234,12 @@ def test_a_device_that_hangs_up_at_what_it_does_not_know_is_called_again() -> No
         return plc.answer(request)
 
     plc.reply = reply
-    found, _made = survey(plc, units=[3], wanted=WANTED)
-    assert found[0].tables[0].ranges == [Range(0, 4), Range(40, 41), Range(100, 129)]
+    units, _scanner = survey(plc, units=[3], wanted=WANTED)
+    assert units[0].tables[0].ranges == [Range(0, 4), Range(40, 41), Range(100, 129)]
 
 
 @pytest.mark.parametrize("number", [0, 300])
-def test_many_registers_become_an_array_with_their_digits(number: int, tmp_path: Path) -> None:
+def test_many_registers_become_an_array_with_a_value_dump(number: int, tmp_path: Path) -> None:
     from drivers.modbus.tools.survey.survey import TableFound
 
     data = {at: at + 1 for at in range(300)}
@@ -257,20 +257,20 @@ def test_many_registers_become_an_array_with_their_digits(number: int, tmp_path:
 
 
 @pytest.mark.parametrize("limit", [1, 4, 100])
-def test_the_draft_says_how_many_requests_the_device_takes_at_once(limit: int, tmp_path: Path) -> None:
+def test_draft_sets_max_in_flight_to_the_device_limit(limit: int, tmp_path: Path) -> None:
     plc = Readable()
     plc.delay_s = 0.005
 
     def reply(plc: Plc, request: Request) -> bytes:
-        if plc.under_way > limit:  # it gives up its connection
+        if plc.under_way > limit:  # the device closes the connection
             asyncio.get_running_loop().call_soon(plc.network.wire.close_by_peer)
             return b""
         return plc.answer(request)
 
     plc.reply = reply
-    found, made = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 300, 8)], is_parallel=True)
-    assert found[0].at_once == min(limit, 8)
-    text = draft(LINK, "plc", found, made.notes, made="today")
+    units, scanner = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 300, 8)], is_parallel=True)
+    assert units[0].at_once == min(limit, 8)
+    text = draft(LINK, "plc", units, scanner.notes, made="today")
     assert (f"max_in_flight: {min(limit, 8)}}}" in text) is (limit > 1)
     assert len(loaded(text, tmp_path)) == 200
 

@@ -50,8 +50,8 @@ class Pump:
 
 
 def dissect(folder: Path, conversation: list[tuple[str, bytes]]) -> list[dict[str, Any]]:
-    """What Wireshark sees in segments to port 502 (O) and from it (I)."""
-    dump = "".join(f"{way}\n000000 {data.hex(' ')}\n" for way, data in conversation)
+    """Dissect TCP segments to (O) and from (I) port 502 with Wireshark, and return each packet's layers."""
+    dump = "".join(f"{direction}\n000000 {data.hex(' ')}\n" for direction, data in conversation)
     capture = folder / "frames.pcap"
     subprocess.run(
         [require("text2pcap"), "-q", "-D", "-T", "502,40000", "-", str(capture)],

@@ -23,7 +23,10 @@ GOOD = bytes((3, 4)) + DATA
 
 
 class Line:
-    """A session and its clock. `say` is the slave, `wait` lets time pass as the pump does."""
+    """A client session with a virtual clock.
+
+    `say` delivers bytes from the slave, and `wait` advances time.
+    """
 
     def __init__(self, mode: Mode = Mode.RTU, *, timing: Timing | None = None, **more: Any) -> None:
         self.timing = timing or Timing.serial(mode, baud=19_200)
@@ -39,9 +42,9 @@ class Line:
 
     def say(self, data: bytes, *, apart_ns: int = 0) -> list[Event]:
         before = len(self.events)
-        pieces = [data] if not apart_ns else [data[at : at + 1] for at in range(len(data))]
-        for piece in pieces:
-            self.events += self.session.receive(piece, self.now)
+        chunks = [data] if not apart_ns else [data[at : at + 1] for at in range(len(data))]
+        for chunk in chunks:
+            self.events += self.session.receive(chunk, self.now)
             self._flush()
             self.wait(apart_ns)
         return self.events[before:]
@@ -68,18 +71,18 @@ class Line:
 
 
 def fuzz_line_client(data: bytes) -> None:
-    """Any bytes, cut anyhow: one event for each request at most, never an exception, never a spin."""
+    """Feed arbitrary bytes: each request gets exactly one event, with no exception or busy loop."""
     for mode in Mode:
         line = Line(mode, has_echo=bool(data[:1] > b"\x80"))
-        asked = 0
+        request_count = 0
         for at in range(0, len(data), 7):
             if line.session.capacity():
-                asked += 1
+                request_count += 1
                 line.ask(at % 4, pdu.write_single_register(3, 4) if at % 4 == 0 else READ)
             line.say(data[at : at + 7])
             line.wait(data[at] * 8 * MS)
         line.wait(3 * TIMEOUT)
-        assert len(line.events) == asked
+        assert len(line.events) == request_count
         assert line.session.capacity() == 1
 
 
@@ -87,7 +90,7 @@ OURS, OTHER = 17, 3
 
 
 class Registers:
-    """100 registers for each of two units; `is_slow`: writes are handed on."""
+    """100 registers for each of two units. With `is_slow`, writes are deferred."""
 
     def __init__(self) -> None:
         self.words = {
@@ -116,7 +119,7 @@ class Registers:
 
 
 class Slaves:
-    """A session with its clock on a wire that says what it is told to."""
+    """A server session with a virtual clock, on a line whose traffic the test controls."""
 
     def __init__(self, mode: Mode = Mode.RTU, *, timing: Timing | None = None, **more: Any) -> None:
         self.mode = mode
@@ -158,7 +161,9 @@ class Slaves:
 
 
 def fuzz_line_server(data: bytes) -> None:
-    """Any bytes, cut anyhow: never an exception, never a spin, and nothing said but answers of our own."""
+    """Feed arbitrary bytes: no exception, no busy loop, and only responses from the server's
+    units are sent.
+    """
     for mode in Mode:
         slaves = Slaves(mode, has_echo=bool(data[:1] > b"\x80"))
         for at in range(0, len(data), 9):
@@ -166,5 +171,5 @@ def fuzz_line_server(data: bytes) -> None:
             slaves.wait(data[at] * MS // 8)
         slaves.wait(2_000 * MS)
         assert slaves.session.deadline_ns() is None
-        own = [mode.encode(unit, b"")[: 1 if mode is Mode.RTU else 3] for unit in (OURS, 18)]
-        assert all(frame.startswith(tuple(own)) for frame in slaves.answers())
+        prefixes = [mode.encode(unit, b"")[: 1 if mode is Mode.RTU else 3] for unit in (OURS, 18)]
+        assert all(frame.startswith(tuple(prefixes)) for frame in slaves.answers())

@@ -42,7 +42,7 @@ EXAMPLES = {
         "17 0C 00FE 0ACD 0001 0003 000D 00FF",
     ),
     "6.18 read the queue at 1246": ("18 04DE", "18 0006 0002 01B8 1284"),
-    # The texts of the example are longer than the lengths it gives: cut to these.
+    # The example's strings are longer than its stated lengths, so they are truncated.
     "6.21 basic identification": (
         "2B 0E 01 00",
         "2B 0E 01 01 00 00 03 00 16" + b"Company identification\1\x0dProduct code \2\5V2.11".hex(),
@@ -60,25 +60,25 @@ REQUESTS = [example(name.split(maxsplit=1)[0])[0] for name in EXAMPLES]
 
 
 def fuzz_answer(choice: int, data: bytes) -> None:
-    """Any answer to any request is right, or what is wrong with it is said."""
+    """Check that validating an arbitrary response never raises."""
     request = REQUESTS[choice % len(REQUESTS)]
     head, _ = pdu.response_head(request)
     assert isinstance(fault_of(request, len(head), head + data), str)
 
 
 def fuzz_sizes(data: bytes) -> None:
-    """Lengths are told from any bytes, and hold once they are told."""
+    """Check that a PDU size can be computed from any bytes and does not change once it is known."""
     for size_of in (request_size, response_size):
-        told = NEEDS_MORE
+        previous = NEEDS_MORE
         for cut in range(min(len(data), 270) + 1):
             size = size_of(data[:cut])
             assert size in {UNTOLD, NEEDS_MORE} or size > 0
-            assert told in {NEEDS_MORE, size}, "what was told does not change"
-            told = size
+            assert previous in {NEEDS_MORE, size}, "what was told does not change"
+            previous = size
 
 
 def fuzz_identity(parts: list[bytes]) -> None:
-    """A device that answers anything is understood or refused, in 256 answers at most."""
+    """Check that arbitrary identification responses are parsed or rejected, within 256 responses."""
     reader = IdentityReader(ReadDeviceId.EXTENDED)
     for part in parts:
         if reader.request() is None:
@@ -90,14 +90,16 @@ def fuzz_identity(parts: list[bytes]) -> None:
 
 
 def fuzz_words(request: bytes, response: bytes) -> None:
-    """Any bytes have words, of a length that can be shown."""
-    for words in (request_words(request), response_words(response, request), response_words(response)):
-        assert 0 < len(words) < 6000
-        assert words.isprintable()
+    """Check that any bytes have a printable description of bounded length."""
+    for description in (request_words(request), response_words(response, request), response_words(response)):
+        assert 0 < len(description) < 6000
+        assert description.isprintable()
 
 
 class Memory:
-    """Units 1 and 2 over one memory: all 65536 items of each table but item 60000. Files 1 to 10. Queues."""
+    """Memory shared by units 1 and 2: all 65536 items of each table except item 60000, files 1 to 10, and
+    queues.
+    """
 
     HOLE = 60000
 
@@ -106,7 +108,7 @@ class Memory:
         self.words = bytearray(0x20000)
         self.files = {number: bytearray(20_000) for number in range(1, 11)}
         self.queues: dict[int, bytes] = {}
-        self.later: list[int] | None = None  # tokens of writes handed on
+        self.later: list[int] | None = None  # tokens of deferred writes
         self.writes = 0
 
     def has_unit(self, unit: int) -> bool:
@@ -119,15 +121,15 @@ class Memory:
         return self._refusal(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
-        if refusal := self._refusal(start, count):
-            return refusal
+        if exception := self._refusal(start, count):
+            return exception
         self.writes += 1
         self.bits[start : start + count] = bytes(pdu.unpack_bits(data, count))
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
-        if refusal := self._refusal(start, len(data) // 2):
-            return refusal
+        if exception := self._refusal(start, len(data) // 2):
+            return exception
         self.writes += 1
         self.words[2 * start : 2 * start + len(data)] = data
         if self.later is not None:
@@ -170,12 +172,17 @@ def responder(memory: Memory, objects: dict[int, bytes] | None = None) -> Respon
 
 
 def prepared() -> Memory:
-    """The contents that the examples of the standard show."""
+    """Return a memory with the contents used in the standard's examples."""
     memory = Memory()
     memory.bits[19:38] = bytes(pdu.unpack_bits(bytes.fromhex("CD6B05"), 19))
     memory.bits[196:218] = bytes(pdu.unpack_bits(bytes.fromhex("ACDB35"), 22))
-    for address, words in ((107, "022B00000064"), (8, "000A"), (4, "0012"), (3, "00FE0ACD00010003000D00FF")):
-        memory.words[2 * address : 2 * address + len(words) // 2] = bytes.fromhex(words)
+    for address, content in (
+        (107, "022B00000064"),
+        (8, "000A"),
+        (4, "0012"),
+        (3, "00FE0ACD00010003000D00FF"),
+    ):
+        memory.words[2 * address : 2 * address + len(content) // 2] = bytes.fromhex(content)
     memory.files[4][2:6], memory.files[3][18:22] = bytes.fromhex("0DFE0020"), bytes.fromhex("33CD0040")
     memory.queues[1246] = bytes.fromhex("01B81284")
     return memory
@@ -186,18 +193,19 @@ SERVER = LineServer(responder(Memory()), set_delimiter=lambda _: None)
 
 
 def fuzz_server(unit: int, request: bytes) -> None:
-    """Any request of at least a byte gets an answer that its client understands, an exception, or none."""
-    answer = SERVER.answer(unit, request)
-    if answer is None:
+    """Check that any non-empty request gets a valid response, an exception response, or none."""
+    response = SERVER.answer(unit, request)
+    if response is None:
         return
-    assert isinstance(answer, bytes)
-    assert 2 <= len(answer) <= pdu.PDU_SIZE_MAX
-    assert answer[0] & 0x7F == request[0] & 0x7F
-    if answer[0] & 0x80:
-        assert len(answer) == 2
-        assert 1 <= answer[1] <= 4
+    assert isinstance(response, bytes)
+    assert 2 <= len(response) <= pdu.PDU_SIZE_MAX
+    assert response[0] & 0x7F == request[0] & 0x7F
+    if response[0] & 0x80:
+        assert len(response) == 2
+        assert 1 <= response[1] <= 4
         return
-    head, size = pdu.response_head(request)  # what a server takes, a client could have built
-    assert answer.startswith(head)
-    assert size in {0, len(answer)}
-    assert fault_of(request, len(head), answer) == ""
+    # any request that the server accepts is one that a client could build
+    head, size = pdu.response_head(request)
+    assert response.startswith(head)
+    assert size in {0, len(response)}
+    assert fault_of(request, len(head), response) == ""

@@ -1,4 +1,4 @@
-"""ASCII framing: published frames, noise between and within frames, and any characters at all."""
+"""ASCII framing: published frames, noise between and within frames, and arbitrary input."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from drivers.modbus.wire.rtu import Frame
 from tests.drivers.modbus.line_frames import REQUESTS, SLAVE, cuts
 
 
-def heard(pieces: list[bytes], *, silent: bool = False) -> tuple[list[Frame], Counters]:
+def heard(chunks: list[bytes], *, silent: bool = False) -> tuple[list[Frame], Counters]:
     counters, frames = Counters(), list[Frame]()
     framer = framing.Framer(counters)
-    for piece in pieces:
-        framer.feed(piece, frames)
+    for chunk in chunks:
+        framer.feed(chunk, frames)
         assert framer.buffered < framing.ADU_SIZE_MAX
     if silent:
         framer.silence(frames)
@@ -32,8 +32,8 @@ EXAMPLE = bytes.fromhex("3A 3131 3033 3030 3642 3030 3033 3745 0D0A")
 
 def test_the_published_frame() -> None:
     assert framing.encode(17, bytes.fromhex("03 006B 0003")) == EXAMPLE
-    for pieces in cuts(EXAMPLE * 2):
-        frames, counters = heard(pieces)
+    for chunks in cuts(EXAMPLE * 2):
+        frames, counters = heard(chunks)
         assert frames == [(17, bytes.fromhex("03 006B 0003"))] * 2
         assert counters == Counters(frames=2)
 
@@ -49,8 +49,8 @@ def test_the_published_checksums() -> None:
      (b":110300" + b"0" * 600, 1), (EXAMPLE.replace(b"7E", b"7F"), 1), (EXAMPLE.replace(b"\r", b""), 1)],
 )  # fmt: skip
 def test_noise_before_a_frame_drops_nothing_of_it(noise: bytes, errors: int) -> None:
-    for pieces in cuts(noise + EXAMPLE):
-        frames, counters = heard(pieces)
+    for chunks in cuts(noise + EXAMPLE):
+        frames, counters = heard(chunks)
         assert frames == [(17, bytes.fromhex("03 006B 0003"))]
         assert (counters.noise_bytes, counters.check_errors) == (len(noise), errors)
 
@@ -59,13 +59,13 @@ def test_the_longest_frame_and_one_character_more() -> None:
     pdu = bytes(253)
     longest = framing.encode(17, pdu)
     assert len(longest) == framing.ADU_SIZE_MAX
-    for pieces in cuts(longest + longest.replace(b"\r", b"00\r") + EXAMPLE):
-        frames, counters = heard(pieces)
+    for chunks in cuts(longest + longest.replace(b"\r", b"00\r") + EXAMPLE):
+        frames, counters = heard(chunks)
         assert [body for _, body in frames] == [pdu, bytes.fromhex("03 006B 0003")]
         assert counters.check_errors == 1
 
 
-def test_what_was_begun_ends_with_the_patience_of_the_owner() -> None:
+def test_partial_frame_is_discarded_on_timeout() -> None:
     frames, counters = heard([EXAMPLE[:9]], silent=True)
     assert (frames, counters.noise_bytes, counters.check_errors) == ([], 9, 1)
 
@@ -78,7 +78,7 @@ def test_another_delimiter() -> None:
 
 
 def fuzz_ascii(data: bytes) -> None:
-    """Any characters: nothing is raised, nothing is held for ever, and every character is accounted for."""
+    """Check that arbitrary input raises nothing, leaves nothing buffered, and is fully accounted for."""
     frames, counters = heard([data], silent=True)
     assert sum(2 * len(pdu) + framing.OVERHEAD for _, pdu in frames) + counters.noise_bytes == len(data)
 
@@ -101,18 +101,18 @@ parts = st.lists(
 
 @settings(max_examples=300, deadline=None)
 @given(parts, st.integers(1, 40))
-def test_how_characters_are_cut_makes_no_difference(some: list[bytes], size: int) -> None:
+def test_result_is_independent_of_chunking(some: list[bytes], size: int) -> None:
     stream = b"".join(some)
-    whole = heard([stream], silent=True)
-    assert heard([stream[at : at + size] for at in range(0, len(stream), size)], silent=True) == whole
-    assert heard([stream[at : at + 1] for at in range(len(stream))], silent=True) == whole
+    expected = heard([stream], silent=True)
+    assert heard([stream[at : at + size] for at in range(0, len(stream), size)], silent=True) == expected
+    assert heard([stream[at : at + 1] for at in range(len(stream))], silent=True) == expected
 
 
 @given(st.integers(0, 255), st.binary(min_size=1, max_size=253))
-def test_what_is_sent_is_what_is_heard(unit: int, pdu: bytes) -> None:
+def test_frames_round_trip(unit: int, pdu: bytes) -> None:
     assert heard([framing.encode(unit, pdu)]) == ([(unit, pdu)], Counters(frames=1))
 
 
 @given(parts.map(b"".join))
-def test_any_characters_found_by_search(data: bytes) -> None:
+def test_fuzz_with_hypothesis(data: bytes) -> None:
     fuzz_ascii(data)

@@ -27,7 +27,7 @@ from gateway.core.session import Session
 from tests.declared_limits import reaches
 
 # modbus-part1.pcap of ITI/ICS-Security-Tools (Creative Commons Attribution 4.0): frame numbers, TCP payloads.
-# (frame of the request, request, frame of the answer, answer)
+# (request frame, request, response frame, response)
 CAPTURED = [
     (51, "0001 0000 0006 0a 01 0000 0001", 52, "0001 0000 0004 0a 01 01 00"),
     (54, "0001 0000 0006 0a 01 0002 0002", 55, "0001 0000 0004 0a 01 01 00"),
@@ -43,7 +43,7 @@ BUILT = [
     pdu.write_single_register(5, 11),
 ]
 DATA = [b"\0", b"\0", bytes.fromhex("0009 0018"), b"", b""]
-# Frames 91 and 101: exceptions 6 and 5 with a byte too many behind them.
+# Frames 91 and 101: exceptions 6 and 5 with an extra trailing byte.
 PADDED_EXCEPTIONS = [(91, "0001 0000 0004 0a 81 06 00"), (101, "0001 0000 0004 0a 81 05 00")]
 
 MS = 10**6
@@ -59,11 +59,11 @@ def session_with(*pdus: bytes, unit: int = 10, max_in_flight: int = 16) -> Clien
     return session
 
 
-def answer_to(transaction: int, answer_hex: str, unit: int = 10) -> bytes:
-    return mbap.encode(transaction, unit, bytes.fromhex(answer_hex))
+def answer_to(transaction: int, response_hex: str, unit: int = 10) -> bytes:
+    return mbap.encode(transaction, unit, bytes.fromhex(response_hex))
 
 
-def test_it_is_a_session() -> None:
+def test_implements_the_session_protocol() -> None:
     session: Session[Event] = ClientSession()
     assert session.sent(0) == []
     assert session.deadline_ns() is None
@@ -72,25 +72,25 @@ def test_it_is_a_session() -> None:
 
 @pytest.mark.parametrize("index", range(len(CAPTURED)))
 def test_captured_exchanges(index: int) -> None:
-    _, request, _, answer = CAPTURED[index]
+    _, request, _, response = CAPTURED[index]
     session = ClientSession()
     session.request(10, BUILT[index], token="t", timeout_ns=MS, now_ns=0)
     assert session.to_send(0) == [bytes.fromhex(request)]
     assert session.to_send(0) == []
-    assert session.receive(bytes.fromhex(answer), 7) == [Answer("t", DATA[index], 7)]
+    assert session.receive(bytes.fromhex(response), 7) == [Answer("t", DATA[index], 7)]
     assert session.counters.answers == 1
 
 
 @pytest.mark.parametrize(("frame", "answer"), PADDED_EXCEPTIONS)
-def test_captured_exceptions_of_the_wrong_length_are_not_believed(frame: int, answer: str) -> None:
+def test_captured_exceptions_of_the_wrong_length_are_mismatches(frame: int, answer: str) -> None:
     session = session_with(BUILT[0])
     (event,) = session.receive(bytes.fromhex(answer), 1)
-    expected = "unit 10, 3 bytes beginning with 01 01"
+    expected = "unit 10, 3 bytes starting with 01 01"
     assert event == Mismatched(0, f"unit 10, 3 bytes {answer[-8:]}", expected, 1, is_misshapen=True)
 
 
-def test_the_refused_example_of_clause_7() -> None:
-    # Specification V1.1b3 clause 7: read output 1185, refused with 02.
+def test_exception_example_of_clause_7() -> None:
+    # Specification V1.1b3 clause 7: read output 1185, rejected with exception 02.
     session = ClientSession()
     session.request(1, bytes.fromhex("01 04A1 0001"), token="t", timeout_ns=MS, now_ns=0)
     assert session.receive(answer_to(1, "81 02", unit=1), 3) == [Refused("t", 2, 3)]
@@ -98,22 +98,22 @@ def test_the_refused_example_of_clause_7() -> None:
     assert ClientSession().counters.exceptions == {}, "counters are shared between sessions"
 
 
-def test_answers_may_come_in_any_order_glued_and_in_pieces() -> None:
-    answers = [answer_to(n + 1, f"03 04 0000 {n:04x}") for n in range(16)]
+def test_responses_may_be_reordered_coalesced_or_fragmented() -> None:
+    responses = [answer_to(n + 1, f"03 04 0000 {n:04x}") for n in range(16)]
     expected: list[Event] = [Answer(n, bytes((0, 0, 0, n)), 5) for n in reversed(range(16))]
-    stream = b"".join(reversed(answers))
+    stream = b"".join(reversed(responses))
     assert session_with(*[READ_TWO] * 16).receive(stream, 5) == expected
     slow = session_with(*[READ_TWO] * 16)
     assert [event for byte in stream for event in slow.receive(bytes((byte,)), 5)] == expected
 
 
-def test_capacity_is_free_places_in_flight() -> None:
+def test_capacity_is_the_number_of_free_in_flight_slots() -> None:
     session = ClientSession(max_in_flight=2)
     assert session.capacity() == 2
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=0)
     session.request(10, READ_TWO, token=1, timeout_ns=MS, now_ns=0)
     assert session.capacity() == 0
-    with pytest.raises(LocalProtocolError, match="2 are in flight"):
+    with pytest.raises(LocalProtocolError, match="2 requests are already in flight"):
         session.request(10, READ_TWO, token=2, timeout_ns=MS, now_ns=0)
     session.receive(answer_to(2, "03 04 0000 0000"), 1)
     assert session.capacity() == 1
@@ -125,7 +125,7 @@ def test_in_flight_limits_of_the_guide(max_in_flight: int) -> None:
         ClientSession(max_in_flight=max_in_flight)
 
 
-def test_requests_that_are_none_are_refused_and_leave_no_trace() -> None:
+def test_invalid_requests_are_rejected_without_side_effects() -> None:
     session = ClientSession()
     for unit, request in ((256, READ_TWO), (-1, READ_TWO), (1, b""), (1, b"\x2b"), (1, b"\x0b\x00")):
         with pytest.raises(LocalProtocolError, match="expected"):
@@ -141,8 +141,8 @@ def test_requests_that_are_none_are_refused_and_leave_no_trace() -> None:
         (READ_TWO, answer_to(1, "04 04 0009 0018")),  # another function
         (READ_TWO, answer_to(1, "84 02")),  # another function's exception
         (READ_TWO, answer_to(1, "03 02 0009")),  # one register
-        (READ_TWO, answer_to(1, "03 04 0009")),  # byte count says more than there is
-        (READ_TWO, answer_to(1, "03 06 0009 0018 0000")),  # three
+        (READ_TWO, answer_to(1, "03 04 0009")),  # byte count exceeds the data
+        (READ_TWO, answer_to(1, "03 06 0009 0018 0000")),  # three registers
         (READ_TWO, answer_to(1, "03 04 0009 0018 00")),
         (READ_TWO, answer_to(1, "83")),
         (BUILT[3], answer_to(1, "05 0002 ff00")),  # echo: the other state
@@ -154,7 +154,7 @@ def test_requests_that_are_none_are_refused_and_leave_no_trace() -> None:
         (pdu.mask_write_register(4, and_mask=0xF2, or_mask=0x25), answer_to(1, "16 0004 00f2 0024")),
     ],
 )
-def test_an_answer_that_does_not_fit_fails_its_request(request_pdu: bytes, wrong: bytes) -> None:
+def test_mismatched_response_fails_its_request(request_pdu: bytes, wrong: bytes) -> None:
     session = session_with(request_pdu)
     (event,) = session.receive(wrong, 1)
     assert isinstance(event, Mismatched)
@@ -165,12 +165,12 @@ def test_an_answer_that_does_not_fit_fails_its_request(request_pdu: bytes, wrong
     assert session.capacity() == 16
 
 
-def test_a_late_answer_is_dropped_and_never_meets_a_later_request() -> None:
+def test_late_response_is_dropped_and_never_matches_a_later_request() -> None:
     session = session_with(READ_TWO, max_in_flight=1)
     assert session.deadline_ns() == 100 * MS
     assert session.on_deadline(100 * MS - 1) == []
     assert session.on_deadline(100 * MS) == [TimedOut(0, True)]
-    # 65,535 further requests go once around the identifiers; number 1 is not used again.
+    # 65,535 more requests wrap the transaction identifier, and 1 is not reused.
     for _ in range(0x10000 + 10):
         session.request(10, READ_TWO, token="next", timeout_ns=MS, now_ns=0)
         (frame,) = session.to_send(0)
@@ -183,7 +183,7 @@ def test_a_late_answer_is_dropped_and_never_meets_a_later_request() -> None:
     assert session.counters.timeouts == 1
 
 
-def test_identifiers_under_way_are_not_used_twice() -> None:
+def test_in_flight_transaction_ids_are_not_reused() -> None:
     session = ClientSession(max_in_flight=2, first_transaction=0xFFFF)
     session.request(10, READ_TWO, token="slow", timeout_ns=MS, now_ns=0)
     assert session.to_send(0)[0][:2] == b"\xff\xff"
@@ -204,7 +204,7 @@ def test_quarantine_is_bounded() -> None:
     assert 1 not in session._quarantine, "the oldest is released first"
 
 
-def test_what_timed_out_before_it_was_sent_is_never_sent() -> None:
+def test_request_that_times_out_in_the_queue_is_never_sent() -> None:
     session = ClientSession(max_in_flight=3)
     session.request(10, BUILT[4], token="sent", timeout_ns=50, now_ns=0)
     first = session.to_send(0)
@@ -216,7 +216,7 @@ def test_what_timed_out_before_it_was_sent_is_never_sent() -> None:
     assert session.deadline_ns() == 90
 
 
-def test_link_loss_fails_everything_and_says_what_was_sent() -> None:
+def test_link_loss_fails_all_requests_and_reports_which_were_sent() -> None:
     session = ClientSession(max_in_flight=3)
     session.request(10, BUILT[4], token="sent", timeout_ns=50, now_ns=0)
     session.to_send(0)
@@ -227,14 +227,14 @@ def test_link_loss_fails_everything_and_says_what_was_sent() -> None:
     assert session.capacity() == 3
     assert session.to_send(3) == []
     assert session.deadline_ns() is None
-    # The next connection starts in step, and with new identifiers.
+    # The next connection starts with an empty buffer and new identifiers.
     session.request(10, READ_TWO, token="new", timeout_ns=50, now_ns=3)
     assert session.to_send(3)[0][:2] == b"\0\3"
     assert session.receive(answer_to(1, "03 04 0000 0000"), 4) == []
     assert session.receive(answer_to(3, "03 04 0000 0000"), 4) == [Answer("new", bytes(4), 4)]
 
 
-def test_garbage_breaks_the_link_but_not_the_answers_in_front_of_it() -> None:
+def test_garbage_breaks_the_link_but_keeps_earlier_responses() -> None:
     session = session_with(READ_TWO, READ_TWO)
     with pytest.raises(RemoteProtocolError, match="byte 15: found protocol identifier 0x5450"):
         session.receive(answer_to(2, "03 04 0009 0018") + b"HTTP/1.1", 1)
@@ -242,7 +242,7 @@ def test_garbage_breaks_the_link_but_not_the_answers_in_front_of_it() -> None:
     assert session.lost(2) == [Answer(1, bytes.fromhex("00090018"), 1), Lost(0, True)]
 
 
-# What a device may do to three pipelined reads; each list element becomes bytes.
+# Possible device output for three pipelined reads, as a list of byte strings.
 hostile = st.lists(
     st.one_of(
         st.builds(
@@ -263,11 +263,11 @@ def test_every_request_gets_exactly_one_event_whatever_the_device_does(
     parts: list[bytes], cuts: list[int]
 ) -> None:
     stream = b"".join(parts)
-    whole = _events_of([stream])
+    expected = _events_of([stream])
     edges = sorted({0, len(stream), *(min(cut, len(stream)) for cut in cuts)})
-    assert _events_of([stream[a:b] for a, b in itertools.pairwise(edges)]) == whole
-    assert _events_of([stream[i : i + 1] for i in range(len(stream))]) == whole
-    assert sorted(str(event.token) for event in whole) == ["0", "1", "2"]
+    assert _events_of([stream[a:b] for a, b in itertools.pairwise(edges)]) == expected
+    assert _events_of([stream[i : i + 1] for i in range(len(stream))]) == expected
+    assert sorted(str(event.token) for event in expected) == ["0", "1", "2"]
 
 
 def _events_of(chunks: list[bytes]) -> list[Event]:
@@ -281,7 +281,7 @@ def _events_of(chunks: list[bytes]) -> list[Event]:
     return events + session.lost(1)
 
 
-def test_the_wire_is_busy_while_something_is_under_way() -> None:
+def test_busy_time_counts_while_requests_are_in_flight() -> None:
     session = ClientSession(max_in_flight=2)
     counters = session.counters
     assert counters.busy_until(5 * MS) == 0
@@ -297,7 +297,7 @@ def test_the_wire_is_busy_while_something_is_under_way() -> None:
     assert counters.busy_until(200 * MS) == 53 * MS
 
 
-def test_frames_are_noted_while_somebody_looks() -> None:
+def test_frames_are_logged_only_while_watched() -> None:
     session = ClientSession()
     log = session.frames
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=1)
@@ -318,19 +318,19 @@ def test_frames_are_noted_while_somebody_looks() -> None:
         (1, "sent", "unit 10 read holding registers 5..6"),
         (2, "received", "unit 10: 2 registers 0001 0002"),
         (3, "sent", "unit 10 read holding registers 5..6"),
-        (4, "fault", "unit 10 read holding registers 5..6: no answer in time"),
-        (5, "received", "unit 10: 2 registers 0001 0002 (too late, or never asked for)"),
+        (4, "fault", "unit 10 read holding registers 5..6: response timed out"),
+        (5, "received", "unit 10: 2 registers 0001 0002 (late or unsolicited response)"),
         (6, "sent", "unit 10 read holding registers 5..6"),
-        (7, "received", f"unit 10: {malformed} (does not fit the request)"),
+        (7, "received", f"unit 10: {malformed} (does not match the request)"),
     ]
     assert [frame.number for frame in log.read(5)[0]] == [6, 7]
     assert frames[1].hex == "0a 030400010002"
     session.request(10, READ_TWO, token=0, timeout_ns=MS, now_ns=101 * MS)
-    assert len(log.read(0)[0]) == 7, "its time is over"
+    assert len(log.read(0)[0]) == 7, "the watch has expired"
 
 
 @reaches("gateway.core.frames.FRAMES_MAX")
-def test_frames_forgotten_are_counted() -> None:
+def test_evicted_frames_are_counted() -> None:
     log = FrameLog(frame_words)
     log.watch(0, 10**18)
     for number in range(FRAMES_MAX + 20):
@@ -340,9 +340,9 @@ def test_frames_forgotten_are_counted() -> None:
     assert log.until_ns == WATCH_MAX_NS
 
 
-def test_an_answer_of_its_own_length_must_fit_together() -> None:
+def test_variable_length_response_must_be_consistent() -> None:
     session = ClientSession()
-    for number, (request, answer, data) in enumerate(
+    for number, (request, response, data) in enumerate(
         (
             (pdu_line.get_comm_event_log(), "0C 08 0000 0108 0121 20 00", "08 0000 0108 0121 20 00"),
             (pdu_line.get_comm_event_log(), "0C 09 0000 0108 0121 20 00", None),
@@ -352,7 +352,7 @@ def test_an_answer_of_its_own_length_must_fit_together() -> None:
         1,
     ):
         session.request(10, request, token=number, timeout_ns=100 * MS, now_ns=0)
-        (event,) = session.receive(answer_to(number, answer), 1)
+        (event,) = session.receive(answer_to(number, response), 1)
         if data is None:
             assert isinstance(event, Mismatched)
         else:

@@ -1,4 +1,4 @@
-"""Requests and answers in words: the examples of the standard, what is malformed, and anything at all."""
+"""Descriptions of requests and responses: the standard's examples, malformed PDUs and arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ IN_WORDS = {
 
 
 @pytest.mark.parametrize("clause", [name.split()[0] for name in EXAMPLES])
-def test_the_examples_of_the_standard_in_words(clause: str) -> None:
+def test_describes_the_examples_of_the_standard(clause: str) -> None:
     assert exchange_words(1, *example(clause)) == f"unit 1 {IN_WORDS[clause]}"
 
 
@@ -46,9 +46,9 @@ def test_the_examples_of_the_standard_in_words(clause: str) -> None:
         ("03 0000 0001", "83 55", "exception 85 (not defined by the standard"),
         ("03 0000 0001", "83", "refused, but malformed"),
         ("03 0000 0001", "03 04 0000 0000", "read holding registers, but malformed: 04 00 00 00 00"),
-        ("03 0000 0001", "04 02 0000", "an answer of another function, read input registers: 02 00 00"),
-        ("06 0001 0003", "06 0001 0004", "not what was asked: write register 1 = 0004"),
-        ("10 0001 0001 02 0000", "10 0001 0002", "not what was asked: 00 01 00 02"),
+        ("03 0000 0001", "04 02 0000", "response with a different function, read input registers: 02 00 00"),
+        ("06 0001 0003", "06 0001 0004", "does not match the request: write register 1 = 0004"),
+        ("10 0001 0001 02 0000", "10 0001 0002", "does not match the request: 00 01 00 02"),
         ("11", "11 09 09 FF 67 61 74 65 77 61 79", 'server id 09, runs, "gateway"'),
         ("11", "11 03 616263", 'server id "abc"'),
         ("18 0000", "18 0002 0000", "an empty queue"),
@@ -58,11 +58,11 @@ def test_the_examples_of_the_standard_in_words(clause: str) -> None:
         ("03 0000 0064", "03 C8" + 100 * "1234", "… 68 more"),
     ],
 )
-def test_answers_that_are_not_as_they_should_be(request_hex: str, answer_hex: str, words: str) -> None:
+def test_describes_unusual_responses(request_hex: str, answer_hex: str, words: str) -> None:
     assert words in response_words(bytes.fromhex(answer_hex), bytes.fromhex(request_hex))
 
 
-def test_answers_without_their_request() -> None:
+def test_describes_responses_without_their_request() -> None:
     assert response_words(bytes.fromhex("03 02 1234")) == "1 register 1234"
     assert response_words(bytes.fromhex("01 01 05")) == "8 bits 10100000"
     assert response_words(bytes.fromhex("10 0001 0002")) == "done at 1..2"
@@ -76,7 +76,7 @@ def test_malformed_requests() -> None:
     assert request_words(bytes.fromhex("08 0063 0000")) == "diagnostics: sub-function 99 00 00"
 
 
-def test_frames_in_words() -> None:
+def test_describes_frames() -> None:
     request = bytes.fromhex("03 0000 0001")
     assert frame_words("sent", 1, request, None, "") == ("01 0300000001", "unit 1 read holding registers 0")
     assert frame_words("received", 1, bytes.fromhex("03021234"), request, "late") == (
@@ -84,7 +84,8 @@ def test_frames_in_words() -> None:
         "unit 1: 1 register 1234 (late)",
     )
     assert (
-        frame_words("fault", 1, request, None, "no answer")[1] == "unit 1 read holding registers 0: no answer"
+        frame_words("fault", 1, request, None, "no response")[1]
+        == "unit 1 read holding registers 0: no response"
     )
     assert frame_words("fault", 0, b"", None, "wrong CRC") == ("", "wrong CRC")
 
@@ -95,6 +96,6 @@ some_pdu = st.builds(lambda code, rest: bytes((code,)) + rest, function, st.bina
 
 @settings(deadline=None, max_examples=500)
 @given(st.one_of(some_pdu, st.binary(max_size=260)), st.one_of(some_pdu, st.binary(max_size=260)))
-def test_any_bytes_have_words(request_pdu: bytes, response: bytes) -> None:
+def test_any_bytes_can_be_described(request_pdu: bytes, response: bytes) -> None:
     fuzz_words(request_pdu, response)
     fuzz_words(request_pdu, request_pdu[:1] + response)

@@ -1,4 +1,6 @@
-"""Random requests to our server and to libmodbus' and pymodbus': the same answers, or a clause says why."""
+"""Random requests to our server, libmodbus and pymodbus: responses match, or a clause of the standard
+explains why not.
+"""
 
 from __future__ import annotations
 
@@ -26,17 +28,17 @@ pytestmark = pytest.mark.interop
 UNIT = 17
 ITEMS = libmodbus.ITEMS
 REQUESTS = 3000
-SILENCE_S = 0.15  # of a peer that does not answer at all
+SILENCE_S = 0.15  # timeout for a peer that is expected not to respond
 
 
 class Plant:
-    """What both peers have: ITEMS in each table, every third bit on, registers 0, 1, 2 …"""
+    """The data model of both servers: ITEMS in each table, every third bit on, registers 0, 1, 2 …"""
 
     def __init__(self) -> None:
         bits = bytearray(number % 3 == 0 for number in range(ITEMS))
-        words = bytearray(struct.pack(f">{ITEMS}H", *range(ITEMS)))
+        registers = bytearray(struct.pack(f">{ITEMS}H", *range(ITEMS)))
         self.bits = {Table.COILS: bits, Table.DISCRETE_INPUTS: bytearray(bits)}
-        self.words = {Table.HOLDING_REGISTERS: words, Table.INPUT_REGISTERS: bytearray(words)}
+        self.words = {Table.HOLDING_REGISTERS: registers, Table.INPUT_REGISTERS: bytearray(registers)}
 
     def has_unit(self, unit: int) -> bool:
         return unit == UNIT
@@ -48,14 +50,14 @@ class Plant:
         return _refusal(start, count) or bytes(self.words[table][2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        if refusal := _refusal(start, count):
-            return refusal
+        if exception := _refusal(start, count):
+            return exception
         self.bits[Table.COILS][start : start + count] = bytes(pdu.unpack_bits(data, count))
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        if refusal := _refusal(start, len(data) // 2):
-            return refusal
+        if exception := _refusal(start, len(data) // 2):
+            return exception
         self.words[Table.HOLDING_REGISTERS][2 * start : 2 * start + len(data)] = data
         return None
 
@@ -71,7 +73,7 @@ COUNTS = (0, 1, 2, 7, 8, 9, 16, 50, ITEMS, *range(120, 127), 255, 1968, 1969, 20
 
 
 def some_request(rng: random.Random, functions: tuple[int, ...]) -> bytes:
-    """A request of one of the functions: of the right form, its numbers at and beyond their limits."""
+    """Return a well-formed request for one of the functions, with numbers at and beyond their limits."""
     function, start, count = rng.choice(functions), rng.choice(ADDRESSES), rng.choice(COUNTS)
     match function:
         case 1 | 2 | 3 | 4:
@@ -98,7 +100,7 @@ def some_request(rng: random.Random, functions: tuple[int, ...]) -> bytes:
 
 
 def damaged(rng: random.Random, request: bytes) -> bytes:
-    """The same, sometimes cut or with bytes behind it."""
+    """Return the request, sometimes truncated or with trailing bytes."""
     fate = rng.random()
     if fate < 0.1 and len(request) > 1:
         return request[: rng.randrange(1, len(request))]
@@ -107,11 +109,11 @@ def damaged(rng: random.Random, request: bytes) -> bytes:
     return request
 
 
-# --- asking -------------------------------------------------------------------------------------------------
+# --- clients ---
 
 
 class Peer:
-    """Asks a server; a connection on which it fell silent or that it closed is made anew."""
+    """A client for a server under test. It reconnects after a timeout or a closed connection."""
 
     def __init__(self, port: int) -> None:
         self._port = port
@@ -146,15 +148,15 @@ class Peer:
 @contextmanager
 def peer(server: Callable[[], object]) -> Iterator[Peer]:
     with server() as port:  # type: ignore[attr-defined]  # a context manager
-        asked = Peer(port)
+        remote = Peer(port)
         try:
-            yield asked
+            yield remote
         finally:
-            asked.close()
+            remote.close()
 
 
 class Ours:
-    """Our server, asked without a wire."""
+    """Our server, called without a socket."""
 
     def __init__(self) -> None:
         self.plant = Plant()
@@ -166,7 +168,7 @@ class Ours:
         return frame[mbap.HEADER_SIZE :]
 
     def state(self) -> list[bytes]:
-        """All coils and holding registers, as answers to reads."""
+        """Return all coils and holding registers as read responses."""
         return [self.ask(request) for request in READ_ALL]
 
 
@@ -177,7 +179,7 @@ READ_ALL = (
 
 
 def write_all(plant: Plant) -> Iterator[bytes]:
-    """Requests that bring a peer to where we are."""
+    """Yield the requests that bring a peer to the state of `plant`."""
     yield pdu.write_multiple_coils(0, map(bool, plant.bits[Table.COILS]))
     yield pdu.write_multiple_registers(0, bytes(plant.words[Table.HOLDING_REGISTERS]))
 
@@ -185,66 +187,73 @@ def write_all(plant: Plant) -> Iterator[bytes]:
 # --- differences, and the clause of the Application Protocol Specification V1.1b3 that decides --------------
 
 Reason = Callable[[bytes, bytes, bytes | None, bool], bool]
-"""(request, our answer, theirs, whether their memory differs afterwards) → whether this is why"""
+"""(request, our response, their response, whether their memory differs afterwards) → whether the reason
+applies
+"""
 
 
-def _exception(answer: bytes | None, code: int) -> bool:
-    return answer is not None and len(answer) == 2 and answer[0] & 0x80 == 0x80 and answer[1] == code
+def _exception(response: bytes | None, code: int) -> bool:
+    return response is not None and len(response) == 2 and response[0] & 0x80 == 0x80 and response[1] == code
 
 
 LIBMODBUS: dict[str, Reason] = {
     "6.5, figure 15: the output value is checked before the output address": (
-        lambda asked, we, they, _: asked[0] == 5 and _exception(we, 3) and _exception(they, 2)
+        lambda request, we, they, _: request[0] == 5 and _exception(we, 3) and _exception(they, 2)
     ),
     "6.11, figure 21: the byte count must be that of the quantity, before the address is looked at": (
-        lambda asked, we, they, _: (
-            asked[0] == 15 and _exception(we, 3) and asked[5] != (int.from_bytes(asked[3:5]) + 7) // 8
+        lambda request, we, they, _: (
+            request[0] == 15 and _exception(we, 3) and request[5] != (int.from_bytes(request[3:5]) + 7) // 8
         )
     ),
 }
 PYMODBUS: dict[str, Reason] = {
     "6.5, figure 15: the output value is checked before the output address": (
-        lambda asked, we, they, _: asked[0] == 5 and _exception(we, 3) and _exception(they, 2)
+        lambda request, we, they, _: request[0] == 5 and _exception(we, 3) and _exception(they, 2)
     ),
     "6.5: all other values are illegal and will not affect the output": (
-        lambda asked, we, they, _: asked[0] == 5 and _exception(we, 3) and they == asked[:3] + b"\xff\0"
+        lambda request, we, they, _: request[0] == 5 and _exception(we, 3) and they == request[:3] + b"\xff\0"
     ),
     "6.17, figure 27: both spans are checked before anything is written": (
-        lambda asked, we, they, differs: asked[0] == 23 and we == they == b"\x97\2" and differs
+        lambda request, we, they, differs: request[0] == 23 and we == they == b"\x97\2" and differs
     ),
     "7, exception 03: the implied length is incorrect": (
-        lambda asked, we, they, _: _exception(we, 3) and 0 < request_size(asked) < len(asked)
+        lambda request, we, they, _: _exception(we, 3) and 0 < request_size(request) < len(request)
     ),
     "7: the function code of an exception response is that of the request, with its highest bit set": (
-        lambda asked, we, they, _: we[0] == asked[0] | 0x80 and they == b"\x80\1"
+        lambda request, we, they, _: we[0] == request[0] | 0x80 and they == b"\x80\1"
     ),
 }
 
 
 def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages: bool) -> Counter[str]:
-    """Ask both the same; how often each reason decided. What has none fails the test."""
-    rng = random.Random(20121)  # any seed will do; a fixed one makes a failure repeat itself
+    """Send the same requests to both servers and count how often each reason applied.
+
+    An unexplained difference fails.
+    """
+    rng = random.Random(20121)  # any seed works; a fixed one makes failures reproducible
     us, unexplained, decided = Ours(), list[str](), Counter[str]()
-    with peer(server) as them:
+    with peer(server) as remote:
         for _ in range(REQUESTS):
             request = some_request(rng, FUNCTIONS)
             if damages:
                 request = damaged(rng, request)
             we = us.ask(request)
             may_be_silent = any(is_why(request, we, None, False) for is_why in reasons.values())
-            they = them.ask(request, within_s=SILENCE_S) if may_be_silent else them.ask(request)
-            differs = us.state() != [them.ask(read) for read in READ_ALL]
+            they = remote.ask(request, within_s=SILENCE_S) if may_be_silent else remote.ask(request)
+            differs = us.state() != [remote.ask(read) for read in READ_ALL]
             if we == they and not differs:
                 decided["equal"] += 1
                 continue
-            found = [clause for clause, is_why in reasons.items() if is_why(request, we, they, differs)]
-            if found:
-                decided[found[0]] += 1
+            clauses = [clause for clause, is_why in reasons.items() if is_why(request, we, they, differs)]
+            if clauses:
+                decided[clauses[0]] += 1
             else:
-                theirs = "no answer" if they is None else they[:8].hex()
-                unexplained.append(f"{request[:16].hex()} ({len(request)}): {we[:8].hex()}, theirs {theirs}")
+                their_text = "no answer" if they is None else they[:8].hex()
+                unexplained.append(
+                    f"{request[:16].hex()} ({len(request)}): {we[:8].hex()}, theirs {their_text}"
+                )
             for repair in write_all(us.plant):
-                them.ask(repair)
+                remote.ask(repair)
     assert unexplained == []
     assert set(decided) == {"equal", *reasons}, "each reason in the table was needed"
     return decided
@@ -253,14 +262,16 @@ def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages
 FUNCTIONS = (1, 2, 3, 4, 5, 6, 15, 16, 22, 23, 9, 65, 100)  # 9 is reserved, 65 and 100 are user defined
 
 
-def test_the_same_answers_as_libmodbus_or_a_clause() -> None:
-    """In their right form only: libmodbus takes the end of a request from its function, not from MBAP."""
+def test_responses_match_libmodbus_or_a_clause_explains_why() -> None:
+    """Only well-formed requests are sent: libmodbus derives a request's length from its function, not from
+    MBAP.
+    """
     assert compare(libmodbus.server, LIBMODBUS, damages=False)["equal"] > 0.9 * REQUESTS
 
 
 @pytest.mark.long
-def test_the_same_answers_as_pymodbus_or_a_clause() -> None:
+def test_responses_match_pymodbus_or_a_clause_explains_why() -> None:
     require("pymodbus")
-    bits, words = [[number % 3 == 0 for number in range(ITEMS)]] * 2, [list(range(ITEMS))] * 2
-    server = partial(pymodbus_server, unit=UNIT, bits=bits, words=words)
+    bits, registers = [[number % 3 == 0 for number in range(ITEMS)]] * 2, [list(range(ITEMS))] * 2
+    server = partial(pymodbus_server, unit=UNIT, bits=bits, words=registers)
     assert compare(server, PYMODBUS, damages=True)["equal"] > 0.4 * REQUESTS

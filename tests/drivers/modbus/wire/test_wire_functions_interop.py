@@ -1,4 +1,4 @@
-"""The functions beyond the four tables against pymodbus, libmodbus and Wireshark, both ways."""
+"""Function codes beyond the four tables, as client and server, against pymodbus, libmodbus and Wireshark."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def pump() -> Iterator[Pump]:
 
     names = {0: "Company", 1: "Product", 2: "V2.11", 4: "Name", 0x80: "x" * 120, 0x81: "y" * 120, 0x82: "z"}
     identity = ModbusDeviceIdentification(info=names)
-    words = [list(range(120))] * 2
-    with pymodbus_server(unit=UNIT, bits=[[False] * 16] * 2, words=words, identity=identity) as port:
+    registers = [list(range(120))] * 2
+    with pymodbus_server(unit=UNIT, bits=[[False] * 16] * 2, words=registers, identity=identity) as port:
         pump = Pump(port)
         yield pump
         pump.close()
@@ -66,9 +66,9 @@ def test_we_read_the_line_functions_of_pymodbus(pump: Pump) -> None:
     assert len(asked(pump, pdu_line.read_exception_status())) == 1
     assert asked(pump, pdu_line.return_query_data(b"\xa5\x37\1\2")) == b""
     asked(pump, pdu_line.diagnostic(Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER))
-    for what in Diagnostic:
-        if what not in pdu.ECHOED_DIAGNOSTICS:
-            assert len(asked(pump, pdu_line.diagnostic(what))) == 2, what
+    for sub_function in Diagnostic:
+        if sub_function not in pdu.ECHOED_DIAGNOSTICS:
+            assert len(asked(pump, pdu_line.diagnostic(sub_function))) == 2, sub_function
     assert pdu_line.event_counter(asked(pump, pdu_line.get_comm_event_counter())).status in {0, 0xFFFF}
     log = pdu_line.event_log(asked(pump, pdu_line.get_comm_event_log()))
     assert len(log.log) <= pdu_line.EVENTS_MAX
@@ -82,20 +82,20 @@ def test_we_write_files_and_read_queues_of_pymodbus(pump: Pump) -> None:
     )
 
 
-def test_we_read_who_pymodbus_is(pump: Pump) -> None:
-    found = pdu_identity.server_id(asked(pump, pdu_identity.report_server_id()))
-    assert b"Company-Product" in found.data
-    assert found.data.endswith(b"\xff"), "its run indicator"
+def test_we_read_the_identification_of_pymodbus(pump: Pump) -> None:
+    server_id = pdu_identity.server_id(asked(pump, pdu_identity.report_server_id()))
+    assert b"Company-Product" in server_id.data
+    assert server_id.data.endswith(b"\xff"), "its run indicator"
     for code, ids in ((ReadDeviceId.BASIC, [0, 1, 2]), (ReadDeviceId.REGULAR, [0, 1, 2, 4])):
         reader = IdentityReader(code)
         while (request := reader.request()) is not None:
             reader.take(asked(pump, request))
         assert sorted(reader.objects) == ids
         assert reader.objects[0] == b"Company"
-    one = pdu_identity.device_identification(
+    identification = pdu_identity.device_identification(
         asked(pump, pdu_identity.read_device_identification(ReadDeviceId.INDIVIDUAL, 2))
     )
-    assert one.objects == ((2, b"V2.11"),)
+    assert identification.objects == ((2, b"V2.11"),)
 
 
 def test_we_read_the_extended_identification_of_pymodbus_in_two_requests(pump: Pump) -> None:
@@ -110,9 +110,9 @@ def test_we_read_the_extended_identification_of_pymodbus_in_two_requests(pump: P
 def test_we_read_the_functions_of_libmodbus() -> None:
     with libmodbus.server() as port:
         pump = Pump(port)
-        found = pdu_identity.server_id(asked(pump, pdu_identity.report_server_id()))
-        assert found.data[2:].startswith(b"LMB3.")
-        assert found.is_running() is True
+        server_id = pdu_identity.server_id(asked(pump, pdu_identity.report_server_id()))
+        assert server_id.data[2:].startswith(b"LMB3.")
+        assert server_id.is_running() is True
         request = pdu.read_write_multiple_registers(
             read_start=9, read_count=3, write_start=10, data=b"\xbe\xef\0\1"
         )
@@ -126,7 +126,7 @@ def test_we_read_the_functions_of_libmodbus() -> None:
 
 @contextmanager
 def our_server(memory: Memory) -> Iterator[int]:
-    """One connection at a time, with all functions, those of lines too. Yields the port."""
+    """Serve all functions, including the serial line ones, on one connection at a time. Yield the port."""
     server = LineServer(responder(memory, EXTENDED), set_delimiter=lambda _: None)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         stopping = threading.Event()
@@ -181,10 +181,10 @@ def test_pymodbus_uses_every_function_of_our_server() -> None:
         assert not client.diag_clear_counters().isError()
         assert not client.diag_restart_communication(toggle=True).isError()
         assert client.diag_get_comm_event_log().events == [0x80, 0x00]
-        found = client.report_device_id()
-        assert found.identifier + bytes((0xFF if found.status else 0,)) == b"\x09\xffgatewa" + b"\0", (
-            "its last byte"
-        )
+        server_id = client.report_device_id()
+        assert (
+            server_id.identifier + bytes((0xFF if server_id.status else 0,)) == b"\x09\xffgatewa" + b"\0"
+        ), "its last byte"
         assert not client.write_file_record([TheirRecord(4, 7, b"\6\xaf\4\xbe\x10\x0d")]).isError()
         assert memory.files[4][14:20] == bytes.fromhex("06AF04BE100D")
         records = client.read_file_record([TheirRecord(4, 1, record_length=4)]).records
@@ -231,32 +231,32 @@ def test_wireshark_understands_every_function(tmp_path: Path) -> None:
     conversation: list[tuple[str, bytes]] = []
     for request in requests:
         client.request(UNIT, request, token=request, timeout_ns=1, now_ns=0)
-        (question,) = client.to_send(0)
-        server.receive(question, 0)
-        (answer,) = server.to_send(0)
-        assert len(client.receive(answer, 0)) == 1
-        conversation += [("O", question), ("I", answer)]
+        (request_frame,) = client.to_send(0)
+        server.receive(request_frame, 0)
+        (response_frame,) = server.to_send(0)
+        assert len(client.receive(response_frame, 0)) == 1
+        conversation += [("O", request_frame), ("I", response_frame)]
     layers = dissect(tmp_path, conversation)
     assert len(layers) == len(conversation)
-    faults = []
+    errors = []
     for layer, (_, data) in zip(layers, conversation, strict=True):
         assert int(layer["modbus"]["modbus.func_code"]) == data[mbap.HEADER_SIZE] & 0x7F
         if "_ws.expert" in json.dumps(layer):
-            faults.append(data[mbap.HEADER_SIZE :].hex())
-    assert faults == []
+            errors.append(data[mbap.HEADER_SIZE :].hex())
+    assert errors == []
     by_request = {data[mbap.HEADER_SIZE :]: layers[at] for at, (_, data) in enumerate(conversation)}
 
-    def shown(pdu_hex: str, field: str) -> list[str]:
+    def field_values(pdu_hex: str, field: str) -> list[str]:
         layer = by_request[bytes.fromhex(pdu_hex)]["modbus"]
         return [value for name, value in _fields(layer) if name == field]
 
-    assert shown("07 6D", "modbus.exceptionstatus") or shown("07 6D", "modbus.data")
-    assert shown("0B", "modbus.func_code") == ["11"]
+    assert field_values("07 6D", "modbus.exceptionstatus") or field_values("07 6D", "modbus.data")
+    assert field_values("0B", "modbus.func_code") == ["11"]
     read_files = example("6.14")[0].hex()
-    assert shown(read_files, "modbus.reference_type") == ["6", "6"]
-    assert shown("17 0003 0006 000E 0003 06 00FF 00FF 00FF", "modbus.read_word_cnt") == ["6"]
-    assert shown("18 0006 0002 01B8 1284", "modbus.byte_cnt_16") == ["6"]
-    assert shown("2B 0E 01 00", "modbus.read_device_id") == ["1"]
+    assert field_values(read_files, "modbus.reference_type") == ["6", "6"]
+    assert field_values("17 0003 0006 000E 0003 06 00FF 00FF 00FF", "modbus.read_word_cnt") == ["6"]
+    assert field_values("18 0006 0002 01B8 1284", "modbus.byte_cnt_16") == ["6"]
+    assert field_values("2B 0E 01 00", "modbus.read_device_id") == ["1"]
 
 
 def _fields(layer: object) -> Iterator[tuple[str, str]]:
@@ -265,10 +265,10 @@ def _fields(layer: object) -> Iterator[tuple[str, str]]:
             if isinstance(value, str):
                 yield name, value
             elif isinstance(value, list):
-                for one in value:
-                    if isinstance(one, str):
-                        yield name, one
+                for item in value:
+                    if isinstance(item, str):
+                        yield name, item
                     else:
-                        yield from _fields(one)
+                        yield from _fields(item)
             else:
                 yield from _fields(value)

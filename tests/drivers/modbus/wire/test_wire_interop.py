@@ -1,4 +1,6 @@
-"""Our two ends against stacks nobody here wrote: pymodbus, libmodbus (mbpoll), Wireshark's dissector."""
+"""Our client and server against third-party stacks: pymodbus, libmodbus (mbpoll) and
+Wireshark's dissector.
+"""
 
 from __future__ import annotations
 
@@ -80,7 +82,7 @@ def test_we_write_registers_and_coils_of_pymodbus(pump: Pump) -> None:
     assert pump.read(Table.HOLDING_REGISTERS, 115, 1) == b"\0\x17"
 
 
-def test_pymodbus_refuses_an_illegal_address(pump: Pump) -> None:
+def test_pymodbus_rejects_an_illegal_address(pump: Pump) -> None:
     event = pump.ask(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
     assert isinstance(event, Refused)
     assert event.code == ExceptionCode.ILLEGAL_DATA_ADDRESS
@@ -106,14 +108,14 @@ class Plant:
         return self._refusal(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        if refusal := self._refusal(start, count):
-            return refusal
+        if exception := self._refusal(start, count):
+            return exception
         self.bits[start : start + count] = pdu.unpack_bits(data, count)
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        if refusal := self._refusal(start, len(data) // 2):
-            return refusal
+        if exception := self._refusal(start, len(data) // 2):
+            return exception
         self.words[2 * start : 2 * start + len(data)] = data
         return None
 
@@ -205,19 +207,19 @@ def test_mbpoll_reads_and_writes_our_server() -> None:
         assert values_of(mbpoll(port, "-t", "1", "-r", "8", LOOPBACK)) == {8: "1"}
         assert "Illegal data address" in mbpoll(port, "-r", "99", "-c", "2", LOOPBACK)
         assert "Target device failed to respond" in mbpoll(port, "-a", "18", "-r", "0", LOOPBACK)
-        # mbpoll's words for floats are ours: least significant register first, unless told otherwise.
+        # mbpoll's float word orders match ours: least significant register first, unless -B is given.
         for flags, order in (([], "CDAB"), (["-B"], "ABCD")):
             field = Field(type=DataType.FLOAT32, start=30, order=ORDERS[order])
             mbpoll(port, *flags, "-t", "4:float", "-r", "30", LOOPBACK, "12.25")
             assert plant.words[60:64] == encode(field, 12.25)
 
 
-def test_mbpoll_meets_silence_of_an_unknown_unit() -> None:
+def test_mbpoll_times_out_on_an_unknown_unit() -> None:
     with our_server(Plant(), UnknownUnit.SILENCE) as port:
         assert "timed out" in mbpoll(port, "-a", "18", "-r", "0", "-o", "0.05", LOOPBACK)
 
 
-# --- Wireshark as judge of our bytes -----------------------------------------------------------------------
+# --- our frames checked by Wireshark ---
 
 
 def test_wireshark_understands_what_we_send(tmp_path: Path) -> None:
@@ -240,11 +242,11 @@ def test_wireshark_understands_what_we_send(tmp_path: Path) -> None:
     conversation: list[tuple[str, bytes]] = []
     for request in requests:
         client.request(UNIT, request, token=request, timeout_ns=1, now_ns=0)
-        (question,) = client.to_send(0)
-        server.receive(question, 0)
-        (answer,) = server.to_send(0)
-        assert len(client.receive(answer, 0)) == 1
-        conversation += [("O", question), ("I", answer)]
+        (request_frame,) = client.to_send(0)
+        server.receive(request_frame, 0)
+        (response_frame,) = server.to_send(0)
+        assert len(client.receive(response_frame, 0)) == 1
+        conversation += [("O", request_frame), ("I", response_frame)]
     layers = dissect(tmp_path, conversation)
     assert len(layers) == 20
     for number, (layer, (_, data)) in enumerate(zip(layers, conversation, strict=True)):

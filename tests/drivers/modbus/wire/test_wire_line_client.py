@@ -1,4 +1,4 @@
-"""A client on a line without transaction identifiers: what it sends when, and what it takes for an answer."""
+"""The client on a line without transaction identifiers: send timing and response matching."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def line(request: pytest.FixtureRequest) -> Line:
     return Line(request.param)
 
 
-def test_a_request_and_its_answer(line: Line) -> None:
+def test_request_and_response(line: Line) -> None:
     line.ask()
     assert line.sent == [(line.now, line.mode.encode(1, READ))]
     assert line.session.capacity() == 0
@@ -34,34 +34,34 @@ def test_a_request_and_its_answer(line: Line) -> None:
     assert (line.session.counters.requests, line.session.counters.answers) == (1, 1)
 
 
-def test_an_answer_byte_by_byte_as_the_wire_carries_it(line: Line) -> None:
+def test_response_received_byte_by_byte(line: Line) -> None:
     line.ask()
     (event,) = line.say(line.mode.encode(1, GOOD), apart_ns=line.timing.character_ns)
     assert isinstance(event, Answer)
     assert line.session.counters.noise_bytes == 0
 
 
-def test_a_refusal(line: Line) -> None:
+def test_exception_response(line: Line) -> None:
     line.ask()
     assert line.answer(b"\x83\x02") == [Refused(READ, 2, line.now)]
     assert line.session.counters.exceptions == {2: 1}
 
 
-def test_silence_is_kept_before_every_frame_of_rtu() -> None:
+def test_rtu_silence_precedes_every_frame() -> None:
     # Serial Line V1.02 §2.5.1.1: 3.5 characters of 11 bits; 1.750 ms above 19,200 baud.
-    for baud, silence in ((9600, 4_010_417), (19_200, 2_005_209), (115_200, 1_750_000)):
+    for baud, silence_ns in ((9600, 4_010_417), (19_200, 2_005_209), (115_200, 1_750_000)):
         line = Line(timing=Timing.serial(Mode.RTU, baud=baud))
-        assert abs(line.timing.silence_ns - silence) < 10
+        assert abs(line.timing.silence_ns - silence_ns) < 10
         line.ask()
         line.answer()
-        heard = line.now
+        received_ns = line.now
         line.ask(2)
         assert len(line.sent) == 1
         line.wait(TIMEOUT)
-        assert line.sent[1][0] == heard + line.timing.silence_ns
+        assert line.sent[1][0] == received_ns + line.timing.silence_ns
 
 
-def test_a_converter_at_the_end_of_a_tcp_connection_is_sent_to_at_once() -> None:
+def test_no_inter_frame_silence_over_tcp() -> None:
     line = Line(timing=Timing.over_tcp())
     line.ask()
     line.answer()
@@ -69,7 +69,7 @@ def test_a_converter_at_the_end_of_a_tcp_connection_is_sent_to_at_once() -> None
     assert len(line.sent) == 2
 
 
-def test_the_timeout_runs_from_the_end_of_the_request_and_leaves_room_for_the_answer(line: Line) -> None:
+def test_timeout_excludes_transmission_time_of_request_and_response(line: Line) -> None:
     line.ask()
     characters = len(line.mode.encode(1, READ)) + len(line.mode.encode(1, GOOD))
     assert line.wait(TIMEOUT) == []
@@ -87,18 +87,18 @@ def test_after_a_timeout_nothing_is_sent_until_the_line_is_silent(line: Line) ->
         line.wait(MS)
     line.ask(2, token="next")
     late = line.mode.encode(1, GOOD)
-    line.say(late, apart_ns=line.timing.character_ns)  # the late answer, just then
-    heard = line.now - line.timing.character_ns
+    line.say(late, apart_ns=line.timing.character_ns)  # the late response arrives at this moment
+    received_ns = line.now - line.timing.character_ns
     assert len(line.sent) == 1
     assert line.session.counters.late == 1
     line.wait(TIMEOUT // 2)
-    assert line.sent[1][0] == heard + line.timing.quiet_ns
+    assert line.sent[1][0] == received_ns + line.timing.quiet_ns
     (event,) = line.answer(unit=2)
     assert isinstance(event, Answer)
     assert event.token == "next"
 
 
-def test_a_late_answer_of_another_slave_is_counted_and_the_wait_goes_on(line: Line) -> None:
+def test_late_response_from_another_slave_is_counted_and_ignored(line: Line) -> None:
     line.ask(1)
     line.wait(2 * TIMEOUT)
     line.ask(2)
@@ -108,10 +108,10 @@ def test_a_late_answer_of_another_slave_is_counted_and_the_wait_goes_on(line: Li
     assert isinstance(event, Answer)
 
 
-def test_a_request_that_a_late_answer_would_fit_waits_for_it(line: Line) -> None:
+def test_request_waits_if_a_late_response_could_match_it(line: Line) -> None:
     line.ask(1, READ)
     line.wait(TIMEOUT + 100 * MS)
-    line.ask(1, OTHER)  # the same slave, function and count: nothing would tell the answers apart
+    line.ask(1, OTHER)  # same slave, function and count: the responses would be indistinguishable
     assert len(line.sent) == 1
     assert line.answer() == []
     assert line.session.counters.late == 1
@@ -119,7 +119,7 @@ def test_a_request_that_a_late_answer_would_fit_waits_for_it(line: Line) -> None
     assert [frame for _, frame in line.sent] == [line.mode.encode(1, READ), line.mode.encode(1, OTHER)]
 
 
-def test_a_retry_of_the_same_request_does_not_wait_and_any_of_its_answers_is_right(line: Line) -> None:
+def test_retry_is_sent_without_waiting_and_accepts_either_response(line: Line) -> None:
     line.ask(1, READ)
     line.wait(TIMEOUT + 100 * MS)
     line.ask(1, READ)
@@ -127,7 +127,7 @@ def test_a_retry_of_the_same_request_does_not_wait_and_any_of_its_answers_is_rig
     assert len(line.sent) == 2
     (event,) = line.answer()
     assert isinstance(event, Answer)
-    line.ask(1, OTHER)  # one more answer is under way
+    line.ask(1, OTHER)  # one more response is outstanding
     line.wait(100 * MS)
     assert len(line.sent) == 2
     assert line.answer() == []
@@ -135,24 +135,24 @@ def test_a_retry_of_the_same_request_does_not_wait_and_any_of_its_answers_is_rig
     assert len(line.sent) == 3
 
 
-def test_an_answer_of_another_shape_in_between_does_not_settle_what_is_owed(line: Line) -> None:
+def test_response_of_another_shape_does_not_clear_an_outstanding_one(line: Line) -> None:
     line.ask(1, READ)
     line.wait(TIMEOUT + 100 * MS)
     line.ask(1, READ)
     line.wait(400 * MS)
-    line.answer()  # to the first one: that to the second is to come
+    line.answer()  # responds to the first request; the second response is outstanding
     line.ask(1, LONGER)
     line.wait(line.timing.silence_ns)
     assert line.answer(bytes((3, 6)) + DATA + b"\0\3") == [Answer(LONGER, DATA + b"\0\3", line.now)]
     line.ask(1, OTHER)
     line.wait(TIMEOUT)
-    assert len(line.sent) == 3, "its answer could not be told from the one that is owed"
+    assert len(line.sent) == 3, "its response would be indistinguishable from the outstanding one"
     assert line.answer() == []
     line.wait(TIMEOUT)
     assert len(line.sent) == 4
 
 
-def test_an_answer_that_is_owed_may_come_over_the_next_connection_to_a_converter(line: Line) -> None:
+def test_outstanding_response_may_arrive_after_reconnecting_to_a_converter(line: Line) -> None:
     line.ask(1, READ)
     line.wait(100 * MS)
     line.session.lost(line.now)
@@ -164,7 +164,7 @@ def test_an_answer_that_is_owed_may_come_over_the_next_connection_to_a_converter
     assert len(line.sent) == 2
 
 
-def test_a_late_answer_of_another_shape_is_not_the_answer(line: Line) -> None:
+def test_late_response_of_another_shape_is_ignored(line: Line) -> None:
     line.ask(1, READ)
     line.wait(TIMEOUT + 100 * MS)
     line.ask(1, LONGER)
@@ -176,7 +176,7 @@ def test_a_late_answer_of_another_shape_is_not_the_answer(line: Line) -> None:
 
 
 @pytest.mark.parametrize("body", [bytes((3, 2, 0, 1)), bytes((4, 4)) + DATA, b"\x84\x02"])
-def test_an_answer_of_the_wrong_shape_is_a_mismatch(line: Line, body: bytes) -> None:
+def test_response_of_the_wrong_shape_is_a_mismatch(line: Line, body: bytes) -> None:
     line.ask()
     (event,) = line.answer(body)
     assert isinstance(event, Mismatched)
@@ -195,7 +195,7 @@ def test_a_write_must_be_echoed_exactly(line: Line) -> None:
         line.wait(TIMEOUT)
 
 
-def test_noise_before_the_answer_costs_nothing_but_a_count(line: Line) -> None:
+def test_noise_before_the_response_is_only_counted(line: Line) -> None:
     line.ask()
     line.say(b"\xff\x00")
     line.answer()
@@ -204,7 +204,7 @@ def test_noise_before_the_answer_costs_nothing_but_a_count(line: Line) -> None:
     assert line.session.counters.noise_bytes == 2
 
 
-def test_noise_that_looks_like_the_beginning_of_an_answer_delays_it_at_most() -> None:
+def test_noise_resembling_a_response_header_only_delays_the_response() -> None:
     line = Line()
     line.ask()
     line.say(bytes((9, 3, 250)))
@@ -213,7 +213,7 @@ def test_noise_that_looks_like_the_beginning_of_an_answer_delays_it_at_most() ->
     assert line.session.counters.check_errors == 1
 
 
-def test_an_answer_behind_such_noise_is_found_when_its_time_is_over() -> None:
+def test_response_after_such_noise_is_found_at_the_timeout() -> None:
     line = Line(timing=Timing.over_tcp(patience_ns=10 * TIMEOUT))
     line.ask()
     line.say(bytes((9, 3, 250)))
@@ -221,7 +221,7 @@ def test_an_answer_behind_such_noise_is_found_when_its_time_is_over() -> None:
     assert [type(event) for event in line.wait(TIMEOUT)] == [Answer]
 
 
-def test_a_damaged_answer_ends_in_a_timeout(line: Line) -> None:
+def test_corrupted_response_causes_a_timeout(line: Line) -> None:
     line.ask()
     bad = bytearray(line.mode.encode(1, GOOD))
     bad[5] ^= 1
@@ -230,7 +230,7 @@ def test_a_damaged_answer_ends_in_a_timeout(line: Line) -> None:
     assert line.session.counters.check_errors == 1
 
 
-def test_a_babbling_line_is_given_up_without_sending(line: Line) -> None:
+def test_request_times_out_unsent_on_a_continuously_noisy_line(line: Line) -> None:
     line.ask()
     line.wait(2 * TIMEOUT)
     line.events.clear()
@@ -244,7 +244,7 @@ def test_a_babbling_line_is_given_up_without_sending(line: Line) -> None:
         assert len(line.sent) == 1
 
 
-def test_a_custom_function_is_answered_by_what_ends_with_silence() -> None:
+def test_custom_function_response_is_delimited_by_silence() -> None:
     line = Line()
     line.ask(1, pdu.raw(100, b"\1\2"))
     body = bytes((100,)) + bytes(range(33))
@@ -257,7 +257,7 @@ def test_a_custom_function_is_answered_by_what_ends_with_silence() -> None:
 # --- broadcasts --------------------------------------------------------------------------------------------
 
 
-def test_a_broadcast_has_no_answer_and_a_turnaround(line: Line) -> None:
+def test_broadcast_completes_after_the_turnaround_delay(line: Line) -> None:
     line.ask(0, pdu.write_single_register(1, 1))
     start, frame = line.sent[0]
     turnaround = len(frame) * line.timing.character_ns + line.timing.turnaround_ns
@@ -268,7 +268,7 @@ def test_a_broadcast_has_no_answer_and_a_turnaround(line: Line) -> None:
 
 
 def test_a_read_is_never_broadcast(line: Line) -> None:
-    with pytest.raises(LocalProtocolError, match="function 3 to all slaves"):
+    with pytest.raises(LocalProtocolError, match="function 3 as a broadcast"):
         line.ask(0, READ)
     assert line.session.capacity() == 1
 
@@ -276,7 +276,7 @@ def test_a_read_is_never_broadcast(line: Line) -> None:
 # --- echo --------------------------------------------------------------------------------------------------
 
 
-def test_an_echo_is_taken_off_exactly(line: Line) -> None:
+def test_echo_is_stripped_exactly(line: Line) -> None:
     line = Line(line.mode, has_echo=True)
     write = pdu.write_single_register(1, 1)
     line.ask(1, write)
@@ -285,8 +285,8 @@ def test_an_echo_is_taken_off_exactly(line: Line) -> None:
     assert line.session.counters.echoes == 1
     line.wait(TIMEOUT)
     line.ask()
-    both = line.sent[-1][1] + line.mode.encode(1, GOOD)
-    assert [type(event) for event in line.say(both, apart_ns=1)] == [Answer]
+    echo_and_response = line.sent[-1][1] + line.mode.encode(1, GOOD)
+    assert [type(event) for event in line.say(echo_and_response, apart_ns=1)] == [Answer]
     assert (line.session.counters.echoes, line.session.counters.collisions) == (2, 0)
 
 
@@ -301,7 +301,7 @@ def test_a_damaged_echo_is_a_collision(line: Line) -> None:
     assert [type(event) for event in line.events] == [Answer]
 
 
-def test_the_echo_of_a_read_shows_itself_and_is_expected_from_then_on(line: Line) -> None:
+def test_echo_is_detected_on_a_read_and_expected_afterwards(line: Line) -> None:
     line.ask()
     line.say(line.sent[0][1] + line.mode.encode(1, GOOD))
     write = pdu.write_single_register(1, 1)
@@ -310,15 +310,15 @@ def test_the_echo_of_a_read_shows_itself_and_is_expected_from_then_on(line: Line
     assert line.answer(write) == []
     assert [type(event) for event in line.answer(write)] == [Answer]
     assert line.session.counters.noise_bytes == 0
-    line.session.lost(line.now)  # another adapter may come
+    line.session.lost(line.now)  # the adapter may have been replaced
     line.ask(1, write)
     assert [type(event) for event in line.answer(write)] == [Answer]
 
 
-# --- the verbs ---------------------------------------------------------------------------------------------
+# --- session interface ---
 
 
-def test_a_lost_link_fails_the_request_and_forgets_the_rest(line: Line) -> None:
+def test_link_loss_fails_the_request_and_resets_the_state(line: Line) -> None:
     line.ask()
     line.say(line.mode.encode(1, GOOD)[:4])
     assert line.session.lost(line.now) == [Lost(READ, was_sent=True)]
@@ -329,20 +329,20 @@ def test_a_lost_link_fails_the_request_and_forgets_the_rest(line: Line) -> None:
     assert line.session.lost(line.now) == [Lost(READ, was_sent=not line.timing.silence_ns)]
 
 
-def test_what_the_caller_may_not_do(line: Line) -> None:
+def test_invalid_calls_raise_local_protocol_error(line: Line) -> None:
     with pytest.raises(LocalProtocolError, match="unit: found 256"):
         line.ask(256)
     line.ask()
-    with pytest.raises(LocalProtocolError, match="ask capacity"):
+    with pytest.raises(LocalProtocolError, match="check capacity"):
         line.ask()
 
 
-def test_a_link_that_takes_nothing_does_not_spin(line: Line) -> None:
+def test_blocked_link_causes_no_busy_loop(line: Line) -> None:
     line.ask()
     line.answer()
     session = line.session
     session.request(1, READ, token=1, timeout_ns=TIMEOUT, now_ns=line.now)
-    for _ in range(3):  # the owner cannot send
+    for _ in range(3):  # the transport cannot send
         due = session.deadline_ns()
         assert due is not None
         if session.on_deadline(due):

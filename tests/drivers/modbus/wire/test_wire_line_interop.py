@@ -1,6 +1,7 @@
-"""Serial lines against stacks nobody here wrote: pymodbus, libmodbus (mbpoll), Wireshark's RTU dissector.
+"""Serial lines against third-party stacks: pymodbus, libmodbus (mbpoll) and Wireshark's RTU dissector.
 
-Ports are pairs of pseudo-terminals: they have no baud rate and no parity, all else is as on a wire.
+Ports are pairs of pseudo-terminals, which behave like a real line except that they have no baud rate or
+parity.
 """
 
 from __future__ import annotations
@@ -45,14 +46,14 @@ Session = LineClientSession | LineServerSession
 
 
 class Channel:
-    """A port or a socket: bytes in with a patience, bytes out."""
+    """A port or socket that is read with a timeout."""
 
     def __init__(self, descriptor: int, close: Callable[[], None]) -> None:
         self._descriptor = descriptor
         self.close = close
 
     def read(self, until_ns: int | None) -> bytes:
-        """What came in; b"" where nothing did until then."""
+        """Return the bytes received, or b"" if none arrive before `until_ns`."""
         wait_s = PATIENCE_S if until_ns is None else max(0, until_ns - time.monotonic_ns()) / 1e9
         ready, _, _ = select.select([self._descriptor], [], [], min(wait_s, PATIENCE_S))
         return os.read(self._descriptor, 4096) if ready else b""
@@ -75,7 +76,7 @@ def connection(number: int) -> Channel:
 
 @contextmanager
 def wire(folder: Path) -> Iterator[tuple[Path, Path]]:
-    """Two ports that are joined."""
+    """Yield two connected ports."""
     ends = folder / "a", folder / "b"
     command = [require("socat"), *(f"pty,raw,echo=0,link={end}" for end in ends)]
     process = subprocess.Popen(command)
@@ -83,7 +84,7 @@ def wire(folder: Path) -> Iterator[tuple[Path, Path]]:
         limit = Limit(PATIENCE_S)
         while not all(end.exists() for end in ends):
             assert not limit.passed(), "socat made no ports"
-            time.sleep(0.005)  # socat tells nobody when it is ready
+            time.sleep(0.005)  # socat does not signal that it is ready
         yield ends
     finally:
         process.terminate()
@@ -135,7 +136,7 @@ def framer_type(mode: Mode) -> Any:
 
 
 def use_all(client: Client) -> None:
-    """Reads, writes and a refusal; then the line goes on as before."""
+    """Run reads, writes and a rejected request, then check that the line still works."""
     assert client.read(Table.HOLDING_REGISTERS, 1, 100) == struct.pack(">100H", *range(1, 101))
     assert client.read(Table.INPUT_REGISTERS, 3, 2) == struct.pack(">2H", 300, 400)
     coils = pdu.unpack_bits(client.read(Table.COILS, 1, 19), 19)
@@ -151,9 +152,9 @@ def use_all(client: Client) -> None:
     ):
         assert isinstance(client.ask(request), Answer)
     assert client.read(Table.HOLDING_REGISTERS, 112, 4) == bytes.fromhex("0102 0304 0072 0017")
-    refused = client.ask(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
-    assert isinstance(refused, Refused)
-    assert refused.code == 2
+    rejected = client.ask(pdu.read(Table.HOLDING_REGISTERS, start=119, count=2))
+    assert isinstance(rejected, Refused)
+    assert rejected.code == 2
     assert client.read(Table.HOLDING_REGISTERS, 5, 1) == b"\0\5"
     counters = client.session.counters
     assert (counters.noise_bytes, counters.check_errors, counters.late, counters.timeouts) == (0, 0, 0, 0)
@@ -164,20 +165,21 @@ def test_we_use_a_pymodbus_server_on_a_port(mode: Mode, tmp_path: Path) -> None:
     require("pymodbus")
     from pymodbus.server import ModbusSerialServer
 
-    with wire(tmp_path) as (ours, theirs):
+    with wire(tmp_path) as (our_port, their_port):
 
         def start() -> Any:
             return ModbusSerialServer(
-                pymodbus_device(), framer=framer_type(mode), port=str(theirs), baudrate=BAUD
+                pymodbus_device(), framer=framer_type(mode), port=str(their_port), baudrate=BAUD
             )
 
         with serving(start):
-            channel = port(ours)
+            channel = port(our_port)
             session = LineClientSession(mode=mode, timing=Timing.serial(mode, baud=BAUD))
             client = Client(channel, session)
             use_all(client)
             if mode is Mode.RTU:
-                channel.write([b"\xff\x00\x11"])  # the server's framer drops noise with the request behind it
+                # the server's framer drops noise together with the request that follows it
+                channel.write([b"\xff\x00\x11"])
                 assert isinstance(client.ask(pdu.raw(3, b"\0\5\0\1"), unit=99, timeout_ns=10**8), TimedOut)
                 assert client.read(Table.HOLDING_REGISTERS, 5, 1) == b"\0\5"
             channel.close()
@@ -209,14 +211,14 @@ def test_we_use_a_pymodbus_server_over_udp() -> None:
         link.connect(server.transport.get_extra_info("sockname"))
         session = ClientSession(max_in_flight=4, has_datagrams=True)
         requests = [pdu.read(Table.HOLDING_REGISTERS, start=start, count=2) for start in (0, 10, 119)]
-        found: dict[object, Event] = {}
-        for request in requests:  # one by one: the server loses what comes while it answers
+        events: dict[object, Event] = {}
+        for request in requests:  # one at a time: the server loses datagrams that arrive while it responds
             session.request(UNIT, request, token=request, timeout_ns=10**10, now_ns=0)
             link.send(*session.to_send(0))
-            found.update({event.token: event for event in session.receive(link.recv(300), 0)})
-        assert found[requests[0]] == Answer(requests[0], b"\0\0\0\1", 0)
-        assert found[requests[1]] == Answer(requests[1], b"\0\x0a\0\x0b", 0)
-        assert found[requests[2]] == Refused(requests[2], 2, 0)
+            events.update({event.token: event for event in session.receive(link.recv(300), 0)})
+        assert events[requests[0]] == Answer(requests[0], b"\0\0\0\1", 0)
+        assert events[requests[1]] == Answer(requests[1], b"\0\x0a\0\x0b", 0)
+        assert events[requests[2]] == Refused(requests[2], 2, 0)
 
 
 # --- our server --------------------------------------------------------------------------------------------
@@ -224,7 +226,7 @@ def test_we_use_a_pymodbus_server_over_udp() -> None:
 
 @contextmanager
 def our_slaves(channel: Channel, mode: Mode, timing: Timing) -> Iterator[LineServerSession]:
-    """Units 17 and 18 with 100 registers each, in a thread."""
+    """Serve units 17 and 18, with 100 registers each, in a thread."""
     session = LineServerSession(LineServer(Responder(Registers())), units=(17, 18), mode=mode, timing=timing)
     stopping = threading.Event()
 
@@ -252,8 +254,8 @@ def our_slaves(channel: Channel, mode: Mode, timing: Timing) -> Iterator[LineSer
 def pymodbus_uses(client: Any) -> None:
     assert client.connect()
     for unit in (17, 18):
-        answer = client.read_holding_registers(5, count=20, device_id=unit)
-        assert answer.registers == list(range(5, 25))
+        response = client.read_holding_registers(5, count=20, device_id=unit)
+        assert response.registers == list(range(5, 25))
         assert not client.write_register(1, 0xBEEF, device_id=unit).isError()
         assert not client.write_registers(2, [1, 2], device_id=unit).isError()
         assert client.read_holding_registers(1, count=3, device_id=unit).registers == [0xBEEF, 1, 2]
@@ -268,10 +270,14 @@ def test_a_pymodbus_client_uses_our_slaves_on_a_port(mode: Mode, tmp_path: Path)
     require("pymodbus")
     from pymodbus.client import ModbusSerialClient
 
-    with wire(tmp_path) as (ours, theirs):
-        with our_slaves(port(ours), mode, Timing.serial(mode, baud=BAUD)) as session:
+    with wire(tmp_path) as (our_port, their_port):
+        with our_slaves(port(our_port), mode, Timing.serial(mode, baud=BAUD)) as session:
             client = ModbusSerialClient(
-                str(theirs), framer=framer_type(mode), baudrate=BAUD, timeout=patience(PATIENCE_S), retries=0
+                str(their_port),
+                framer=framer_type(mode),
+                baudrate=BAUD,
+                timeout=patience(PATIENCE_S),
+                retries=0,
             )
             pymodbus_uses(client)
         assert (session.counters.noise_bytes, session.counters.check_errors) == (0, 0)
@@ -304,20 +310,22 @@ def mbpoll(path: Path, *arguments: str) -> str:
 
 
 def test_libmodbus_uses_our_slaves_on_a_port(tmp_path: Path) -> None:
-    with wire(tmp_path) as (ours, theirs):
-        with our_slaves(port(ours), Mode.RTU, Timing.serial(Mode.RTU, baud=BAUD)) as session:
-            found = re.findall(r"^\[(\d+)\]:\s+(\S+)", mbpoll(theirs, "-r", "5", "-c", "3", ""), re.MULTILINE)
-            assert found == [("5", "5"), ("6", "6"), ("7", "7")]
-            assert "Written 3 references" in mbpoll(theirs, "-r", "20", "7 8 9")
-            assert "Written 1 references" in mbpoll(theirs, "-r", "30", "77")
-            assert "77" in mbpoll(theirs, "-r", "30", "")
-            assert "Illegal data address" in mbpoll(theirs, "-r", "99", "-c", "2", "")
-            assert "timed out" in mbpoll(theirs, "-a", "3", "-o", "0.1", "-r", "5", "")
+    with wire(tmp_path) as (our_port, their_port):
+        with our_slaves(port(our_port), Mode.RTU, Timing.serial(Mode.RTU, baud=BAUD)) as session:
+            values = re.findall(
+                r"^\[(\d+)\]:\s+(\S+)", mbpoll(their_port, "-r", "5", "-c", "3", ""), re.MULTILINE
+            )
+            assert values == [("5", "5"), ("6", "6"), ("7", "7")]
+            assert "Written 3 references" in mbpoll(their_port, "-r", "20", "7 8 9")
+            assert "Written 1 references" in mbpoll(their_port, "-r", "30", "77")
+            assert "77" in mbpoll(their_port, "-r", "30", "")
+            assert "Illegal data address" in mbpoll(their_port, "-r", "99", "-c", "2", "")
+            assert "timed out" in mbpoll(their_port, "-a", "3", "-o", "0.1", "-r", "5", "")
         assert (session.counters.requests, session.counters.frames) == (5, 6)
         assert session.counters.noise_bytes == 0
 
 
-# --- Wireshark as judge of our bytes -----------------------------------------------------------------------
+# --- our frames checked by Wireshark ---
 
 
 def test_wireshark_understands_our_rtu_frames(tmp_path: Path) -> None:
@@ -334,13 +342,13 @@ def test_wireshark_understands_our_rtu_frames(tmp_path: Path) -> None:
         pdu.read(Table.HOLDING_REGISTERS, start=99, count=2),
     ):
         client.request(UNIT, request, token=request, timeout_ns=1, now_ns=0)
-        (question,) = client.to_send(0)
-        slaves.receive(question, 0)
-        (answer,) = slaves.to_send(0)
-        assert len(client.receive(answer, 0)) == 1
-        conversation += [("O", question), ("I", answer)]
+        (request_frame,) = client.to_send(0)
+        slaves.receive(request_frame, 0)
+        (response_frame,) = slaves.to_send(0)
+        assert len(client.receive(response_frame, 0)) == 1
+        conversation += [("O", request_frame), ("I", response_frame)]
     conversation.append(("I", conversation[-1][1][:-1] + b"\0"))
-    dump = "".join(f"{way}\n000000 {data.hex(' ')}\n" for way, data in conversation)
+    dump = "".join(f"{direction}\n000000 {data.hex(' ')}\n" for direction, data in conversation)
     capture = tmp_path / "frames.pcap"
     text2pcap = [require("text2pcap"), "-q", "-D", "-T", "4001,40000", "-", str(capture)]
     subprocess.run(text2pcap, input=dump.encode(), check=True, capture_output=True, timeout=patience(30))

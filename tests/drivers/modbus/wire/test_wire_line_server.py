@@ -1,4 +1,4 @@
-"""Slaves on a shared line: what is for them, what is not, and when they speak."""
+"""Slaves on a shared line: which frames they handle, and when they respond."""
 
 from __future__ import annotations
 
@@ -28,22 +28,22 @@ def slaves(request: pytest.FixtureRequest) -> Slaves:
     return Slaves(request.param)
 
 
-def test_a_request_is_answered_behind_the_silence(slaves: Slaves) -> None:
-    heard = slaves.now
+def test_response_follows_the_inter_frame_silence(slaves: Slaves) -> None:
+    received_ns = slaves.now
     slaves.hear_frame(OURS, READ)
     slaves.wait(100 * MS)
-    assert slaves.said == [(heard + slaves.timing.silence_ns, slaves.mode.encode(OURS, ANSWER))]
+    assert slaves.said == [(received_ns + slaves.timing.silence_ns, slaves.mode.encode(OURS, ANSWER))]
     assert slaves.taken == [Indication(OURS, 3, None)]
 
 
-def test_both_units_answer_in_their_own_name(slaves: Slaves) -> None:
+def test_each_unit_responds_with_its_own_address(slaves: Slaves) -> None:
     for unit in (OURS, 18):
         slaves.hear_frame(unit, READ)
         slaves.wait(100 * MS)
     assert slaves.answers() == [slaves.mode.encode(unit, ANSWER) for unit in (OURS, 18)]
 
 
-def test_others_requests_and_answers_pass_by(slaves: Slaves) -> None:
+def test_traffic_of_other_units_is_ignored(slaves: Slaves) -> None:
     bits = pdu.read(Table.COILS, start=0x300, count=20)
     for body in (READ, ANSWER, bits, bytes((1, 3, 1, 2, 3)), WRITE, WRITE, b"\x83\x02"):
         slaves.hear_frame(OTHER, body)
@@ -56,7 +56,7 @@ def test_others_requests_and_answers_pass_by(slaves: Slaves) -> None:
     assert slaves.model.words[OURS][10:12] == b"\0\5"
 
 
-def test_a_request_right_behind_anothers_answer_in_one_read_is_answered(slaves: Slaves) -> None:
+def test_request_directly_after_another_units_response_is_handled(slaves: Slaves) -> None:
     slaves.hear(
         slaves.mode.encode(OTHER, READ) + slaves.mode.encode(OTHER, ANSWER) + slaves.mode.encode(OURS, READ)
     )
@@ -64,7 +64,7 @@ def test_a_request_right_behind_anothers_answer_in_one_read_is_answered(slaves: 
     assert slaves.answers() == [slaves.mode.encode(OURS, ANSWER)]
 
 
-def test_an_answer_is_dropped_when_the_client_went_on(slaves: Slaves) -> None:
+def test_response_is_dropped_if_the_client_sent_another_request(slaves: Slaves) -> None:
     slaves.hear(slaves.mode.encode(OURS, READ) + slaves.mode.encode(OTHER, READ))
     slaves.wait(100 * MS)
     assert slaves.said == []
@@ -77,15 +77,15 @@ def test_over_tcp_all_requests_of_a_segment_are_answered_in_order(slaves: Slaves
     assert slaves.answers() == [slaves.mode.encode(OURS, ANSWER)] * 5
 
 
-def test_a_broadcast_is_carried_out_by_all_and_answered_by_none(slaves: Slaves) -> None:
+def test_broadcast_is_executed_by_all_units_without_a_response(slaves: Slaves) -> None:
     slaves.hear_frame(0, WRITE)
     slaves.wait(100 * MS)
     assert slaves.said == []
-    assert all(words[10:12] == b"\xbe\xef" for words in slaves.model.words.values())
+    assert all(registers[10:12] == b"\xbe\xef" for registers in slaves.model.words.values())
     assert slaves.session.counters.broadcasts == 1
 
 
-def test_a_refusal_and_an_unknown_function(slaves: Slaves) -> None:
+def test_illegal_address_and_unknown_function_give_exceptions(slaves: Slaves) -> None:
     slaves.hear_frame(OURS, pdu.read(Table.HOLDING_REGISTERS, start=99, count=2))
     slaves.wait(100 * MS)
     slaves.hear_frame(OURS, bytes((100, 1, 2, 3)))
@@ -94,7 +94,7 @@ def test_a_refusal_and_an_unknown_function(slaves: Slaves) -> None:
     assert slaves.session.counters.exceptions == {2: 1, 1: 1}
 
 
-def test_damage_harms_nobody_and_is_counted(slaves: Slaves) -> None:
+def test_corrupted_frame_is_counted_and_ignored(slaves: Slaves) -> None:
     bad = bytearray(slaves.mode.encode(OURS, WRITE))
     bad[4] ^= 1
     slaves.hear(bytes(bad))
@@ -107,7 +107,7 @@ def test_damage_harms_nobody_and_is_counted(slaves: Slaves) -> None:
     assert slaves.answers() == [slaves.mode.encode(OURS, ANSWER)]
 
 
-def test_a_write_handed_on_is_answered_when_its_outcome_is_known(slaves: Slaves) -> None:
+def test_deferred_write_gets_its_response_when_completed(slaves: Slaves) -> None:
     slaves.model.is_slow = True
     slaves.hear_frame(OURS, WRITE)
     slaves.wait(100 * MS)
@@ -118,7 +118,7 @@ def test_a_write_handed_on_is_answered_when_its_outcome_is_known(slaves: Slaves)
     assert not slaves.session.conclude(("write", OURS, 5), None)
 
 
-def test_an_outcome_that_comes_too_late_is_kept_from_the_line(slaves: Slaves) -> None:
+def test_late_outcome_of_a_deferred_write_is_not_sent(slaves: Slaves) -> None:
     slaves.model.is_slow = True
     slaves.hear_frame(OURS, WRITE)
     slaves.wait(100 * MS)
@@ -128,7 +128,7 @@ def test_an_outcome_that_comes_too_late_is_kept_from_the_line(slaves: Slaves) ->
     assert slaves.said == []
 
 
-def test_over_tcp_answers_behind_an_open_write_wait_for_it(slaves: Slaves) -> None:
+def test_over_tcp_later_responses_wait_for_a_pending_write(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, timing=Timing.over_tcp())
     slaves.model.is_slow = True
     slaves.hear(slaves.mode.encode(OURS, WRITE) + slaves.mode.encode(OURS, READ))
@@ -138,7 +138,7 @@ def test_over_tcp_answers_behind_an_open_write_wait_for_it(slaves: Slaves) -> No
     assert slaves.answers() == [slaves.mode.encode(OURS, b"\x86\x04"), slaves.mode.encode(OURS, ANSWER)]
 
 
-def test_over_tcp_open_writes_are_bounded_and_nobody_is_told_to_try_again(slaves: Slaves) -> None:
+def test_over_tcp_pending_writes_are_limited_without_a_busy_exception(slaves: Slaves) -> None:
     slaves = Slaves(slaves.mode, timing=Timing.over_tcp())
     slaves.model.is_slow = True
     for at in range(OPEN_MAX + 1):
@@ -159,7 +159,7 @@ def test_the_own_echo_is_not_a_request(slaves: Slaves) -> None:
     assert slaves.session.counters.echoes == 1
 
 
-def test_the_echo_of_a_read_shows_that_there_is_one(slaves: Slaves) -> None:
+def test_echo_is_detected_on_a_read(slaves: Slaves) -> None:
     for request in (READ, WRITE):
         slaves.hear_frame(OURS, request)
         slaves.wait(100 * MS)
@@ -169,7 +169,7 @@ def test_the_echo_of_a_read_shows_that_there_is_one(slaves: Slaves) -> None:
     assert slaves.session.counters.echoes == 2
 
 
-def test_a_lost_line_forgets_what_was_begun(slaves: Slaves) -> None:
+def test_link_loss_discards_partial_frames(slaves: Slaves) -> None:
     slaves.hear_frame(OURS, READ)
     slaves.hear(b":11" if slaves.mode is Mode.ASCII else b"\x11\x03")
     assert slaves.session.lost(slaves.now) == []
@@ -179,7 +179,7 @@ def test_a_lost_line_forgets_what_was_begun(slaves: Slaves) -> None:
     assert slaves.answers()[-1] == slaves.mode.encode(18, ANSWER)
 
 
-def test_addresses_that_no_slave_has() -> None:
+def test_invalid_slave_addresses_are_rejected() -> None:
     for unit in (0, 248):
         with pytest.raises(LocalProtocolError, match=f"unit: found {unit}"):
             LineServerSession(

@@ -1,4 +1,4 @@
-"""Fifty thousand inputs for each parser of requests and answers: noise, and what is nearly right."""
+"""Fifty thousand inputs for each request and response parser: noise and nearly valid PDUs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SEEDS = [part for name in EXAMPLES for part in example(name.split(maxsplit=1)[0]
 
 
 def some_bytes(rng: random.Random) -> Iterator[bytes]:
-    """Requests and answers of the standard with some bytes changed, cut or added; and noise."""
+    """Yield noise, and the standard's example PDUs with bytes changed, removed or added."""
     for _ in range(INPUTS):
         if rng.random() < 0.2:
             yield rng.randbytes(rng.randrange(1, 40))
@@ -50,7 +50,5 @@ def some_bytes(rng: random.Random) -> Iterator[bytes]:
     ],
 )
 def test_any_bytes_do_no_harm(check: Callable[[bytes], None]) -> None:
-    for data in some_bytes(
-        random.Random(1979)
-    ):  # any seed will do; a fixed one makes a failure repeat itself
+    for data in some_bytes(random.Random(1979)):  # any seed works; a fixed one makes failures reproducible
         check(data)

@@ -1,4 +1,4 @@
-"""MBAP framing: whole, byte by byte, glued, and garbage."""
+"""MBAP framing: complete, fragmented and coalesced frames, and garbage."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_the_example_of_the_guide() -> None:
 
 @settings(deadline=None)  # a shared machine may stall
 @given(frames_strategy, st.lists(st.integers(min_value=0)))
-def test_frames_come_back_however_the_stream_is_cut(frames: list[mbap.Frame], cuts: list[int]) -> None:
+def test_frames_round_trip_with_any_chunking(frames: list[mbap.Frame], cuts: list[int]) -> None:
     stream = b"".join(mbap.encode(*frame) for frame in frames)
     assert feed([stream]) == (frames, "")
     assert feed(pieces(stream, cuts)) == (frames, "")
@@ -51,26 +51,28 @@ def test_frames_come_back_however_the_stream_is_cut(frames: list[mbap.Frame], cu
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.binary(max_size=1200), st.lists(st.integers(min_value=0)))
-def test_any_bytes_give_the_same_frames_or_the_same_error_however_cut(data: bytes, cuts: list[int]) -> None:
-    whole = feed([data])
-    assert feed(pieces(data, cuts)) == whole
-    assert feed([data[i : i + 1] for i in range(len(data))]) == whole
+def test_frames_and_errors_are_independent_of_chunking(data: bytes, cuts: list[int]) -> None:
+    expected = feed([data])
+    assert feed(pieces(data, cuts)) == expected
+    assert feed([data[i : i + 1] for i in range(len(data))]) == expected
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(frames_strategy, st.binary(min_size=8, max_size=8).filter(lambda data: data[2:4] != b"\0\0"))
-def test_garbage_behind_good_frames_is_found_at_its_place(frames: list[mbap.Frame], garbage: bytes) -> None:
+def test_garbage_after_valid_frames_is_reported_with_its_offset(
+    frames: list[mbap.Frame], garbage: bytes
+) -> None:
     stream = b"".join(mbap.encode(*frame) for frame in frames)
-    found, error = feed([stream + garbage])
-    assert feed([bytes((byte,)) for byte in stream + garbage]) == (found, error)
-    assert found == frames
+    decoded, error = feed([stream + garbage])
+    assert feed([bytes((byte,)) for byte in stream + garbage]) == (decoded, error)
+    assert decoded == frames
     assert (
         f"byte {len(stream) + 2}: found protocol identifier 0x{garbage[2:4].hex()}, expected 0x0000" in error
     )
 
 
 @pytest.mark.parametrize("length", [0, 1, 255, 65535])
-def test_a_length_no_frame_can_have_is_refused_before_its_bytes_come(length: int) -> None:
+def test_invalid_length_is_rejected_before_the_body_arrives(length: int) -> None:
     frames, error = feed([bytes.fromhex("0001 0000 0002 01 03"), b"\0\2\0\0" + length.to_bytes(2, "big")])
     assert frames == [(1, 1, b"\3")]
     assert f"byte 12: found length {length}, expected 2..254" in error

@@ -47,12 +47,12 @@ COILS_20_TO_29 = (True, False, True, True, False, False, True, True, True, False
         ("6.21", pdu_identity.read_device_identification(ReadDeviceId.BASIC)),
     ],
 )
-def test_requests_are_those_of_the_standard(clause: str, built: bytes) -> None:
+def test_requests_match_the_standard(clause: str, built: bytes) -> None:
     assert built == example(clause)[0]
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_the_answers_of_the_standard_are_those_expected(name: str) -> None:
+def test_responses_of_the_standard_are_accepted(name: str) -> None:
     request, response = example(name.split(maxsplit=1)[0])
     head, size = pdu.response_head(request)
     assert response.startswith(head)
@@ -69,7 +69,7 @@ def test_bits_are_packed_from_the_least_significant_as_in_clause_6_1() -> None:
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.lists(st.booleans(), max_size=2000))
-def test_packed_bits_come_back(bits: list[bool]) -> None:
+def test_packed_bits_round_trip(bits: list[bool]) -> None:
     packed = pdu.pack_bits(bits)
     assert len(packed) == (len(bits) + 7) // 8
     assert pdu.unpack_bits(packed, len(bits)) == tuple(bits)
@@ -84,7 +84,7 @@ def test_packed_bits_come_back(bits: list[bool]) -> None:
         (Table.INPUT_REGISTERS, 125),
     ],
 )
-def test_reads_end_at_the_limits_of_the_standard(table: Table, count_max: int) -> None:
+def test_reads_respect_the_limits_of_the_standard(table: Table, count_max: int) -> None:
     request = pdu.read(table, start=0x10000 - count_max, count=count_max)
     head, size = pdu.response_head(request)
     assert head[1] == size - 2
@@ -97,10 +97,10 @@ def test_reads_end_at_the_limits_of_the_standard(table: Table, count_max: int) -
         pdu.read(table, start=0x10000 - count_max + 1, count=count_max)
 
 
-def test_writes_end_at_the_limits_of_the_standard() -> None:
+def test_writes_respect_the_limits_of_the_standard() -> None:
     assert len(pdu.write_multiple_coils(0, [True] * 1968)) == 6 + 246
     assert len(pdu.write_multiple_registers(0, bytes(246))) == 6 + 246
-    for wrong in (
+    for build_invalid in (
         lambda: pdu.write_multiple_coils(0, [True] * 1969),
         lambda: pdu.write_multiple_coils(0, []),
         lambda: pdu.write_multiple_registers(0, bytes(248)),
@@ -115,12 +115,12 @@ def test_writes_end_at_the_limits_of_the_standard() -> None:
         lambda: pdu.mask_write_register(0, and_mask=0, or_mask=-1),
     ):
         with pytest.raises(LocalProtocolError, match="expected"):
-            wrong()
+            build_invalid()
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.binary(max_size=300))
-def test_a_client_refuses_requests_it_did_not_build(data: bytes) -> None:
+def test_arbitrary_request_is_rejected_or_has_a_valid_response_head(data: bytes) -> None:
     try:
         head, size = pdu.response_head(data)
     except LocalProtocolError:
@@ -129,31 +129,31 @@ def test_a_client_refuses_requests_it_did_not_build(data: bytes) -> None:
     assert size <= pdu.PDU_SIZE_MAX
 
 
-def test_exceptions_have_a_meaning_for_people() -> None:
+def test_exceptions_have_readable_descriptions() -> None:
     assert pdu.meaning(2) == "exception 2 (illegal data address: the device has no such register or bit)"
     assert "silent" in pdu.meaning(0x0B)
     assert pdu.meaning(0x55).startswith("exception 85 (not defined by the standard")
     for code in ExceptionCode:
         assert "not defined" not in pdu.meaning(code)
-    # Clause 7: function 01 refused with illegal data address.
+    # Clause 7: function 01 rejected with illegal data address.
     assert pdu.exception_response(1, ExceptionCode.ILLEGAL_DATA_ADDRESS) == bytes.fromhex("81 02")
 
 
-def test_tables_say_what_they_are() -> None:
+def test_table_properties() -> None:
     assert [table.has_bits for table in Table] == [True, True, False, False]
     assert [table.is_writable for table in Table] == [True, False, True, False]
 
 
-# --- answers of functions whose length the device chooses ---------------------------------------------------
+# --- variable-length responses ---
 
 
 def data_of(clause: str) -> tuple[bytes, bytes]:
-    """The request, and what a session hands on of its answer."""
+    """Return a clause's example request and the response data that a session delivers for it."""
     request, response = example(clause)
     return request, response[len(pdu.response_head(request)[0]) :]
 
 
-def test_the_answers_of_the_standard_are_understood() -> None:
+def test_responses_of_the_standard_are_parsed() -> None:
     assert data_of("6.7")[1] == b"\x6d"
     assert pdu_line.event_counter(data_of("6.9")[1]) == (pdu_line.STATUS_BUSY, 264)
     log = pdu_line.event_log(data_of("6.10")[1])
@@ -173,7 +173,7 @@ def test_the_answers_of_the_standard_are_understood() -> None:
 def test_identification_in_two_parts_as_in_clause_6_21() -> None:
     reader = IdentityReader()
     assert reader.request() == bytes.fromhex("2B0E0100")
-    # Number of objects is 03 in both parts of the example: those of both together.
+    # The number of objects is 03 in both parts of the example: it is the total over both.
     reader.take(
         bytes.fromhex("01 FF 02 03") + b"\0\x16Company identification" + b"\1\x1cProduct codeXXXXXXXXXXXXXXXX"
     )
@@ -183,10 +183,10 @@ def test_identification_in_two_parts_as_in_clause_6_21() -> None:
     assert list(reader.objects) == [0, 1, 2]
 
 
-def test_a_device_that_never_ends_its_identification_is_found_out() -> None:
+def test_endless_identification_is_detected() -> None:
     reader = IdentityReader()
     reader.take(bytes.fromhex("01 FF 01 01 00 00"))
-    with pytest.raises(RemoteProtocolError, match="after object 1 the device goes on with 1"):
+    with pytest.raises(RemoteProtocolError, match="after object 1 the device continues with 1"):
         reader.take(bytes.fromhex("01 FF 01 01 01 00"))
 
 
@@ -206,21 +206,21 @@ def test_a_device_that_never_ends_its_identification_is_found_out() -> None:
         ("18 04DE", "18 00", "FIFO"),
         ("2B0E0100", "2B0E01 04 00 00 00", "conformity level 0x04"),
         ("2B0E0100", "2B0E01 01 01 00 00", "more follows 01"),
-        ("2B0E0100", "2B0E01 01 00 00 01 00 05 41", "object 0x00 is cut off"),
-        ("2B0E0100", "2B0E01 01 00 00 01 00", "object 0x00 is cut off"),
+        ("2B0E0100", "2B0E01 01 00 00 01 00 05 41", "object 0x00 is truncated"),
+        ("2B0E0100", "2B0E01 01 00 00 01 00", "object 0x00 is truncated"),
         ("2B0E0100", "2B0E01 01 00 00 00 00 01 41", "found 1 objects, expected 0"),
         ("2B0E0100", "2B0E01 01 00", "found 2 bytes"),
     ],
 )
-def test_answers_that_are_none_are_told(request_hex: str, answer_hex: str, fault: str) -> None:
-    request, answer = bytes.fromhex(request_hex), bytes.fromhex(answer_hex)
+def test_malformed_responses_are_reported(request_hex: str, answer_hex: str, fault: str) -> None:
+    request, response = bytes.fromhex(request_hex), bytes.fromhex(answer_hex)
     head, size = pdu.response_head(request)
     assert size == 0
-    assert answer.startswith(head[:1])
-    assert fault in fault_of(request, len(head), answer)
+    assert response.startswith(head[:1])
+    assert fault in fault_of(request, len(head), response)
 
 
-def test_custom_requests_take_what_comes() -> None:
+def test_custom_requests_accept_any_response_data() -> None:
     request = pdu.raw(0x41, b"\1\2\3")
     assert request == bytes.fromhex("41010203")
     assert pdu.response_head(request) == (b"\x41", 0)
@@ -238,10 +238,10 @@ def test_limits_of_requests() -> None:
     assert len(
         pdu.read_write_multiple_registers(read_start=0, read_count=125, write_start=0, data=bytes(242))
     )
-    for wrong in (
+    for build_invalid in (
         lambda: pdu_files.read_file_record([]),
         lambda: pdu_files.read_file_record([FileSpan(1, n, 1) for n in range(36)]),
-        lambda: pdu_files.read_file_record([FileSpan(1, 0, 125)]),  # answer of 2 + 2 + 250 bytes
+        lambda: pdu_files.read_file_record([FileSpan(1, 0, 125)]),  # a response of 2 + 2 + 250 bytes
         lambda: pdu_files.read_file_record([FileSpan(0, 0, 1)]),
         lambda: pdu_files.read_file_record([FileSpan(1, 9999, 2)]),
         lambda: pdu_files.read_file_record([FileSpan(1, 0, 0)]),
@@ -258,18 +258,20 @@ def test_limits_of_requests() -> None:
         lambda: pdu_identity.read_device_identification(ReadDeviceId.BASIC, 256),
     ):
         with pytest.raises(LocalProtocolError, match="expected"):
-            wrong()
+            build_invalid()
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_the_length_of_a_pdu_is_told_from_its_beginning(name: str) -> None:
-    for whole, size_of in zip(example(name.split(maxsplit=1)[0]), (request_size, response_size), strict=True):
-        told = {size_of(whole[:cut]) for cut in range(len(whole) + 1)}
+def test_pdu_length_is_determined_from_its_prefix(name: str) -> None:
+    for complete, size_of in zip(
+        example(name.split(maxsplit=1)[0]), (request_size, response_size), strict=True
+    ):
+        sizes = {size_of(complete[:cut]) for cut in range(len(complete) + 1)}
         if name.startswith("6.8 "):
-            assert told == {NEEDS_MORE, UNTOLD}  # data of any length is looped back
+            assert sizes == {NEEDS_MORE, UNTOLD}  # data of any length is looped back
         else:
-            assert told == {NEEDS_MORE, len(whole)}
-            assert size_of(whole + b"more") == len(whole)
+            assert sizes == {NEEDS_MORE, len(complete)}
+            assert size_of(complete + b"more") == len(complete)
 
 
 def test_lengths_of_other_pdus() -> None:
@@ -280,7 +282,7 @@ def test_lengths_of_other_pdus() -> None:
         assert size_of(b"\x41") == size_of(b"\x2b\x0d") == UNTOLD
 
 
-def test_event_bytes_in_words_of_clause_6_10() -> None:
+def test_event_bytes_are_described_as_in_clause_6_10() -> None:
     assert pdu_line.event_words(0x00) == "communication restarted"
     assert pdu_line.event_words(0x04) == "entered listen only mode"
     assert pdu_line.event_words(0xE2) == "received: communication error, in listen only mode, broadcast"
@@ -300,7 +302,7 @@ CAPTURED = {
 
 
 @pytest.mark.parametrize("frames", CAPTURED)
-def test_answers_of_a_real_device_are_those_expected(frames: str) -> None:
+def test_captured_responses_are_accepted(frames: str) -> None:
     request, response = (bytes.fromhex(text) for text in CAPTURED[frames])
     head, size = pdu.response_head(request)
     assert response.startswith(head)
@@ -310,21 +312,21 @@ def test_answers_of_a_real_device_are_those_expected(frames: str) -> None:
     assert request_size(request) == len(request)
 
 
-def test_a_real_device_says_who_it_is() -> None:
-    found = pdu_identity.server_id(bytes.fromhex(CAPTURED["40, 41"][1])[1:])
-    assert found.is_running() is True
-    assert found.data[2:] == b"Wingpath Limited"
+def test_captured_server_id_is_parsed() -> None:
+    server_id = pdu_identity.server_id(bytes.fromhex(CAPTURED["40, 41"][1])[1:])
+    assert server_id.is_running() is True
+    assert server_id.data[2:] == b"Wingpath Limited"
     assert ServerId(b"\x09\x00").is_running() is False
     assert ServerId(b"abc").is_running() is None
     assert ServerId(b"abc\xff").is_running(id_size=3) is True
 
 
-# --- fuzz: any bytes at all, as plain functions that a longer campaign can call -----------------------------
+# --- fuzzing, with plain functions that a longer campaign can call ---
 
 
 @settings(deadline=None, max_examples=500)
 @given(st.integers(0, 30), st.binary(max_size=260))
-def test_any_answer_is_right_or_its_fault_is_told(choice: int, data: bytes) -> None:
+def test_any_response_is_valid_or_has_an_error_description(choice: int, data: bytes) -> None:
     fuzz_answer(choice, data)
 
 
@@ -345,5 +347,5 @@ identity_part = st.builds(
 
 @settings(deadline=None, max_examples=300)
 @given(st.lists(st.one_of(identity_part, st.binary(max_size=40))))
-def test_any_identification_comes_to_an_end(parts: list[bytes]) -> None:
+def test_any_identification_terminates(parts: list[bytes]) -> None:
     fuzz_identity(parts)

@@ -1,4 +1,6 @@
-"""What a server answers to every function: the examples of the standard, its refusals in order, lines."""
+"""Server responses for every function: the standard's examples, the order of exception checks, and serial
+line functions.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,8 @@ def plain(text: str) -> str:
     return bytes.fromhex(text).hex(" ").upper()
 
 
-# 6.8 to 6.10 are answered by a line, below; conformity level 0x81: individual access is there as well.
+# 6.8 to 6.10 are tested with `LineServer` below. Conformity level 0x81 means that individual access is
+# supported too.
 CLAUSES = [
     name.split()[0] for name in EXAMPLES if name.split()[0] not in {"6.8", "6.9", "6.10", "6.4", "6.21"}
 ]
@@ -49,7 +52,7 @@ def test_the_examples_of_the_standard(clause: str) -> None:
     assert responder(prepared()).answer(1, request) == response
 
 
-def test_what_the_writes_of_the_standard_leave_behind() -> None:
+def test_example_writes_change_the_memory() -> None:
     memory = prepared()
     server = responder(memory)
     for clause in ("6.5", "6.6", "6.11", "6.15", "6.17"):
@@ -70,20 +73,20 @@ def test_what_the_writes_of_the_standard_leave_behind() -> None:
         ("00", "80 01"),
         ("09", "89 01"),
         ("7F", "FF 01"),
-        ("83 0000 0001", "83 01"),  # a function code of an exception: not one of a request
+        ("83 0000 0001", "83 01"),  # an exception's function code is not valid in a request
         ("03 0000 0000", "83 03"),  # no register
         ("03 0000 007E", "83 03"),  # 126 registers
         ("04 0000 007E", "84 03"),
         ("01 0000 07D1", "81 03"),  # 2001 bits
         ("02 0000 0000", "82 03"),
-        ("03 0000 00", "83 03"),  # cut
+        ("03 0000 00", "83 03"),  # truncated
         ("03 0000 0001 00", "83 03"),  # a byte too many
         ("03 FFFF 0002", "83 02"),
         ("01 FFFF 0002", "81 02"),
-        ("03 FFFF 007E", "83 03"),  # quantity comes before address
+        ("03 FFFF 007E", "83 03"),  # quantity is checked before address
         ("03 EA60 0001", "83 02"),
         ("05 0000 0001", "85 03"),  # neither on nor off
-        ("05 EA60 0001", "85 03"),  # value comes before address
+        ("05 EA60 0001", "85 03"),  # value is checked before address
         ("05 EA60 FF00", "85 02"),
         ("05 0000", "85 03"),
         ("06 0000 0000 00", "86 03"),
@@ -91,7 +94,7 @@ def test_what_the_writes_of_the_standard_leave_behind() -> None:
         ("0F 0000 0000 00", "8F 03"),
         ("0F 0000 07B1 F7" + 247 * "00", "8F 03"),  # 1969 coils
         ("0F 0000 0009 01 FF", "8F 03"),  # nine coils in one byte
-        ("0F 0000 0008 02 FF", "8F 03"),  # says two bytes, has one
+        ("0F 0000 0008 02 FF", "8F 03"),  # declares two bytes, has one
         ("0F FFFF 0002 01 03", "8F 02"),
         ("0F 0000", "8F 03"),
         ("10 0000 0001 02 00", "90 03"),
@@ -101,7 +104,7 @@ def test_what_the_writes_of_the_standard_leave_behind() -> None:
         ("16 EA60 0000 0000", "96 02"),
         ("17 0000 007E 0000 0001 02 0000", "97 03"),  # reads 126
         ("17 0000 0001 0000 007A F4" + 122 * "0000", "97 03"),  # writes 122
-        ("17 0000 0001 0000 0001 04 0000 0000", "97 03"),  # byte count of two
+        ("17 0000 0001 0000 0001 04 0000 0000", "97 03"),  # byte count for two registers
         ("17 0000 0001 0000 0001 02 00", "97 03"),
         ("17 FFFF 0002 0000 0001 02 0000", "97 02"),
         ("17 0000 0001 FFFF 0002 04 0000 0000", "97 02"),
@@ -117,17 +120,17 @@ def test_what_the_writes_of_the_standard_leave_behind() -> None:
         ("14 07 06 0000 0000 0001", "94 02"),
         ("14 07 06 0001 270F 0002", "94 02"),  # beyond record 9999
         ("14 07 06 0001 0000 0000", "94 02"),
-        ("14 07 06 000B 0000 0001", "94 02"),  # no such file here
-        ("14 07 06 0001 0000 007D", "94 03"),  # an answer of 254 bytes
+        ("14 07 06 000B 0000 0001", "94 02"),  # no such file
+        ("14 07 06 0001 0000 007D", "94 03"),  # a response of 254 bytes
         ("15 07 06 0001 0000 0000", "95 03"),  # byte count below 9
-        ("15 09 06 0001 0000 0002 0000", "95 03"),  # two registers, data of one
+        ("15 09 06 0001 0000 0002 0000", "95 03"),  # two registers, but data for one
         ("15 0A 06 0001 0000 0001 0000 06", "95 03"),
         ("15 09 05 0001 0000 0001 0000", "95 02"),
         ("15 09 06 000B 0000 0001 0000", "95 02"),
         ("18 04DF", "98 02"),
         ("18 04", "98 03"),
         ("18 0001", "98 03"),  # 32 in the queue
-        ("18 0000", "18 00 02 00 00"),  # none
+        ("18 0000", "18 00 02 00 00"),  # empty queue
         ("2B", "AB 01"),
         ("2B 0D 00", "AB 01"),  # CANopen
         ("2B 0E 00 00", "AB 03"),
@@ -139,14 +142,14 @@ def test_what_the_writes_of_the_standard_leave_behind() -> None:
         ("11", "11 09 09 FF 67 61 74 65 77 61 79"),
     ],
 )
-def test_refusals_in_the_order_of_the_state_diagrams(request_hex: str, answer: str) -> None:
+def test_exceptions_follow_the_order_of_the_state_diagrams(request_hex: str, answer: str) -> None:
     memory = Memory()
     memory.queues.update({1: bytes(64), 0: b""})
     assert ask(responder(memory), request_hex) == answer
     assert memory.words == bytes(0x20000), "what is refused changes nothing"
 
 
-def test_a_server_without_the_parts_refuses_their_functions() -> None:
+def test_unconfigured_functions_are_rejected() -> None:
     server = Responder(Memory())
     for function in (7, 8, 11, 12, 17, 20, 21, 24, 43, 65):
         assert ask(server, f"{function:02X}0000") == f"{function | 0x80:02X} 01"
@@ -166,16 +169,16 @@ def test_a_failed_execution_is_exception_4() -> None:
 def identify(objects: dict[int, bytes], code: ReadDeviceId) -> tuple[IdentityReader, int]:
     server, reader, count = responder(Memory(), objects), IdentityReader(code), 0
     while (request := reader.request()) is not None:
-        answer = server.answer(1, request)
-        assert isinstance(answer, bytes)
-        assert len(answer) <= pdu.PDU_SIZE_MAX
-        assert fault_of(request, 3, answer) == ""
-        reader.take(answer[3:])
+        response = server.answer(1, request)
+        assert isinstance(response, bytes)
+        assert len(response) <= pdu.PDU_SIZE_MAX
+        assert fault_of(request, 3, response) == ""
+        reader.take(response[3:])
         count += 1
     return reader, count
 
 
-def test_identification_is_streamed_in_answers_of_253_bytes() -> None:
+def test_identification_is_split_into_responses_of_253_bytes() -> None:
     reader, count = identify(EXTENDED, ReadDeviceId.EXTENDED)
     assert reader.objects == EXTENDED
     assert reader.conformity == 0x83
@@ -183,7 +186,7 @@ def test_identification_is_streamed_in_answers_of_253_bytes() -> None:
 
 
 @pytest.mark.parametrize(("size", "count"), [(199, 1), (200, 2)])
-def test_an_answer_is_filled_to_the_last_byte(size: int, count: int) -> None:
+def test_identification_response_is_filled_to_the_last_byte(size: int, count: int) -> None:
     objects = {0: bytes(20), 1: bytes(21), 2: bytes(size)}  # 7 + 22 + 23 + 2 + 199 = 253
     assert identify(objects, ReadDeviceId.BASIC)[1] == count
 
@@ -193,13 +196,13 @@ def test_a_stream_ends_with_its_category() -> None:
     assert list(identify(EXTENDED, ReadDeviceId.REGULAR)[0].objects) == [0, 1, 2, 3]
 
 
-def test_a_level_that_is_not_there_is_answered_by_the_one_that_is() -> None:
+def test_unsupported_level_falls_back_to_the_supported_one() -> None:
     reader, _ = identify(OBJECTS, ReadDeviceId.EXTENDED)
     assert reader.objects == OBJECTS
     assert reader.conformity == 0x81
 
 
-def test_single_objects_and_unknown_beginnings() -> None:
+def test_individual_access_and_unknown_start_object() -> None:
     server = responder(Memory(), EXTENDED)
     assert ask(server, "2B 0E 04 02") == plain("2B 0E 04 83 00 00 01 02 05") + " " + plain(b"V2.11".hex())
     assert ask(server, "2B 0E 04 FF").endswith(plain(b"last".hex()))
@@ -207,45 +210,47 @@ def test_single_objects_and_unknown_beginnings() -> None:
     assert ask(server, "2B 0E 01 07") == ask(server, "2B 0E 01 00")
 
 
-def test_an_identity_that_cannot_be_sent_is_refused() -> None:
-    for objects, words in (({0: b""}, "ProductCode"), ({**OBJECTS, 3: bytes(245)}, "245 bytes")):
-        with pytest.raises(LocalProtocolError, match=words):
+def test_incomplete_or_oversized_identity_is_rejected() -> None:
+    for objects, message in (({0: b""}, "ProductCode"), ({**OBJECTS, 3: bytes(245)}, "245 bytes")):
+        with pytest.raises(LocalProtocolError, match=message):
             Identity(objects)
     with pytest.raises(LocalProtocolError, match="252"):
         Identity(OBJECTS, server_id=bytes(252))
 
 
-# --- writes whose outcome comes later -----------------------------------------------------------------------
+# --- deferred writes ---
 
 
-def test_a_write_is_answered_when_its_outcome_is_known() -> None:
+def test_deferred_write_gets_its_response_when_completed() -> None:
     memory = Memory()
     memory.later = []
     session = ServerSession(responder(memory))
     write, read = bytes.fromhex("06 0001 BEEF"), bytes.fromhex("03 0005 0001")
-    both = bytes.fromhex("17 0001 0001 0002 0001 02 CAFE")
-    session.receive(b"".join(mbap.encode(n, 1, request) for n, request in enumerate((write, read, both))), 0)
+    read_write = bytes.fromhex("17 0001 0001 0002 0001 02 CAFE")
+    session.receive(
+        b"".join(mbap.encode(n, 1, request) for n, request in enumerate((write, read, read_write))), 0
+    )
     assert session.to_send(0) == [mbap.encode(1, 1, bytes.fromhex("03 02 0000"))]
     assert session.conclude(memory.later[1], None)
     assert session.to_send(0) == [mbap.encode(2, 1, bytes.fromhex("17 02 BEEF"))]
     assert session.conclude(memory.later[0], ExceptionCode.SERVER_DEVICE_FAILURE)
     assert session.to_send(0) == [mbap.encode(0, 1, b"\x86\x04")]
     assert not session.conclude(memory.later[0], None), "once only"
-    session.receive(mbap.encode(3, 1, both), 0)
+    session.receive(mbap.encode(3, 1, read_write), 0)
     session.conclude(memory.later[2], ExceptionCode.ILLEGAL_DATA_VALUE)
     assert session.to_send(0) == [mbap.encode(3, 1, b"\x97\x03")]
 
 
 @reaches("drivers.modbus.wire.server.OPEN_MAX")
-def test_open_writes_are_bounded_and_forgotten_with_the_connection() -> None:
+def test_pending_writes_are_limited_and_dropped_with_the_connection() -> None:
     memory = Memory()
     memory.later = []
     session = ServerSession(responder(memory))
     write, read = bytes.fromhex("10 0001 0001 02 BEEF"), bytes.fromhex("03 0005 0001")
-    both = bytes.fromhex("17 0001 0001 0002 0001 02 CAFE")
+    read_write = bytes.fromhex("17 0001 0001 0002 0001 02 CAFE")
     session.receive(b"".join(mbap.encode(n, 1, write) for n in range(OPEN_MAX + 1)), 0)
     assert session.to_send(0) == [mbap.encode(OPEN_MAX, 1, b"\x90\x04")], "never 6: do not try again"
-    session.receive(mbap.encode(90, 1, read) + mbap.encode(91, 1, both), 0)
+    session.receive(mbap.encode(90, 1, read) + mbap.encode(91, 1, read_write), 0)
     assert session.to_send(0) == [
         mbap.encode(90, 1, bytes.fromhex("03 02 0000")),
         mbap.encode(91, 1, b"\x97\x04"),
@@ -288,11 +293,11 @@ def test_queries_are_looped_back() -> None:
         ("0C 00", "8C 03"),
     ],
 )
-def test_diagnostics_refused(request_hex: str, answer: str) -> None:
+def test_invalid_diagnostics_are_rejected(request_hex: str, answer: str) -> None:
     assert ask(line()[1], request_hex) == answer
 
 
-def test_counters_count_what_clause_6_8_1_says() -> None:
+def test_counters_follow_clause_6_8_1() -> None:
     _, server = line()
 
     def counts() -> list[int]:
@@ -300,13 +305,15 @@ def test_counters_count_what_clause_6_8_1_says() -> None:
 
     ask(server, "03 0000 0001")
     ask(server, "03 0000 0000")  # an exception
-    ask(server, "03 0000 0001", unit=9)  # another's
-    server.overheard()  # its answer
+    ask(server, "03 0000 0001", unit=9)  # a request for another unit
+    server.overheard()  # that unit's response
     server.damaged()
     server.overran()
-    # messages, damaged, exceptions, processed, unanswered, NAK, busy, overruns: each counts those before it
+    # messages, corrupted, exceptions, processed, no response, NAK, busy, overruns; each count includes the
+    # preceding queries
     assert counts() == [5, 1, 1, 5, 0, 0, 0, 1]
-    assert ask(server, "0B") == "0B 00 00 00 09"  # one read, eight diagnostics; not itself, not the exception
+    # one read and eight diagnostics; excludes this request and the exception
+    assert ask(server, "0B") == "0B 00 00 00 09"
     assert ask(server, "0B") == "0B 00 00 00 09"
     assert ask(server, "08 0014 0000") == "08 00 14 00 00"
     assert counts()[7] == 0
@@ -315,7 +322,7 @@ def test_counters_count_what_clause_6_8_1_says() -> None:
     assert ask(server, "08 0002 0000") == "08 00 02 00 00"
 
 
-def test_each_unit_counts_for_itself() -> None:
+def test_each_unit_has_its_own_counters() -> None:
     _, server = line()
     ask(server, "03 0000 0001", unit=1)
     ask(server, "08 000A 0000", unit=1)
@@ -324,7 +331,7 @@ def test_each_unit_counts_for_itself() -> None:
     assert ask(server, "08 000E 0000", unit=2) == "08 00 0E 00 01"
 
 
-def test_the_event_log_tells_the_newest_first() -> None:
+def test_event_log_lists_the_newest_first() -> None:
     _, server = line()
     ask(server, "03 0000 0001")
     ask(server, "07 00")
@@ -334,7 +341,7 @@ def test_the_event_log_tells_the_newest_first() -> None:
     assert len(ask(server, "0C").split()) == 2 + 6 + 64
 
 
-def test_listen_only_mode_ends_by_a_restart_alone() -> None:
+def test_only_a_restart_ends_listen_only_mode() -> None:
     memory, server = line()
     assert ask(server, "08 0004 0000") == ""
     assert ask(server, "03 0000 0001") == ask(server, "08 0000 A537") == ask(server, "0C") == ""
@@ -350,7 +357,7 @@ def test_listen_only_mode_ends_by_a_restart_alone() -> None:
     assert "04" in log
 
 
-def test_a_restart_clears_the_counters_and_if_told_so_the_log() -> None:
+def test_restart_clears_the_counters_and_optionally_the_log() -> None:
     _, server = line()
     ask(server, "03 0000 0001")
     assert ask(server, "08 0001 0000") == "08 00 01 00 00"
@@ -373,11 +380,11 @@ def test_a_broadcast_writes_to_every_unit_and_is_never_answered() -> None:
     assert ask(server, "07") == "07 6D"
 
 
-def test_the_delimiter_of_an_ascii_line_is_handed_on() -> None:
-    told: list[int] = []
-    server = LineServer(responder(Memory()), set_delimiter=told.append)
+def test_ascii_delimiter_change_calls_the_callback() -> None:
+    delimiters: list[int] = []
+    server = LineServer(responder(Memory()), set_delimiter=delimiters.append)
     assert ask(server, "08 0003 3B00") == "08 00 03 3B 00"
-    assert told == [0x3B]
+    assert delimiters == [0x3B]
     assert ask(server, "08 0003 3B01") == "88 03"
 
 
@@ -395,10 +402,10 @@ likely = st.builds(lambda first, rest: first + b"".join(rest), function, st.list
 
 @settings(deadline=None, max_examples=1000)
 @given(st.sampled_from([0, 1, 2, 9]), st.one_of(likely, st.binary(min_size=1, max_size=253)))
-def test_any_request_gets_an_answer_that_is_one(unit: int, request: bytes) -> None:
+def test_any_request_gets_a_valid_response(unit: int, request: bytes) -> None:
     fuzz_server(unit, request)
 
 
-def test_remote_faults_are_not_ours() -> None:
+def test_malformed_identification_raises_remote_protocol_error() -> None:
     with pytest.raises(RemoteProtocolError):
         IdentityReader().take(b"")

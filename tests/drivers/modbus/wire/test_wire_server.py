@@ -1,4 +1,6 @@
-"""Server session: the standard's answers and refusals, order, isolation; and our two ends back to back."""
+"""Server session: the standard's responses and exceptions, ordering, isolation, and client and server back to
+back.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ from tests.declared_limits import reaches
 
 
 class Plant:
-    """Unit 10: 200 items in each table; coil and register 100 cannot be touched."""
+    """Unit 10, with 200 items in each table. Coil and register 100 are inaccessible."""
 
     ITEMS = 200
     FORBIDDEN = 100
@@ -38,14 +40,14 @@ class Plant:
         return self._refusal(start, count) or bytes(self.words[table][2 * start : 2 * (start + count)])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        if refusal := self._refusal(start, count):
-            return refusal
+        if exception := self._refusal(start, count):
+            return exception
         self.bits[Table.COILS][start : start + count] = pdu.unpack_bits(data, count)
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        if refusal := self._refusal(start, len(data) // 2):
-            return refusal
+        if exception := self._refusal(start, len(data) // 2):
+            return exception
         self.words[Table.HOLDING_REGISTERS][2 * start : 2 * start + len(data)] = data
         return None
 
@@ -57,14 +59,14 @@ class Plant:
 
 def ask(session: ServerSession, request_hex: str, *, unit: int = 10) -> str:
     session.receive(mbap.encode(0x1501, unit, bytes.fromhex(request_hex)), 0)
-    (answer,) = session.to_send(0)
-    assert answer[:4] == bytes.fromhex("1501 0000"), "transaction and protocol are the request's"
-    assert int.from_bytes(answer[4:6], "big") == len(answer) - 6
-    assert answer[6] == unit
-    return answer[7:].hex(" ")
+    (response,) = session.to_send(0)
+    assert response[:4] == bytes.fromhex("1501 0000"), "transaction and protocol are the request's"
+    assert int.from_bytes(response[4:6], "big") == len(response) - 6
+    assert response[6] == unit
+    return response[7:].hex(" ")
 
 
-def test_it_is_a_session() -> None:
+def test_implements_the_session_protocol() -> None:
     session: Session[Indication] = ServerSession(Responder(Plant()))
     assert session.sent(0) == session.lost(0) == session.on_deadline(0) == []
     assert session.deadline_ns() is None
@@ -107,7 +109,7 @@ def test_the_examples_of_the_standard() -> None:
         ("01 0000", "81 03"),
         ("03 00c4 0004", "03 08 00 00 00 00 00 00 00 00"),
         ("03 00c4 0005", "83 02"),
-        ("03 0060 0008", "83 02"),  # over item 100
+        ("03 0060 0008", "83 02"),  # spans item 100
         ("01 ffff 0002", "81 02"),
         ("05 0064 ff00", "85 02"),
         ("06 00c8 0000", "86 02"),
@@ -116,11 +118,11 @@ def test_the_examples_of_the_standard() -> None:
         ("0f 0000 0001 01", "8f 03"),
     ],
 )
-def test_refusals(request_hex: str, answer: str) -> None:
+def test_exception_responses(request_hex: str, answer: str) -> None:
     assert ask(ServerSession(Responder(Plant())), request_hex) == answer
 
 
-def test_an_unknown_unit_is_refused_or_met_with_silence() -> None:
+def test_unknown_unit_gets_an_exception_or_no_response() -> None:
     assert ask(ServerSession(Responder(Plant())), "03 0000 0001", unit=11) == "83 0b"
     silent = ServerSession(Responder(Plant()), unknown_unit=UnknownUnit.SILENCE)
     assert silent.receive(mbap.encode(1, 11, bytes.fromhex("0300000001")), 0) == [Indication(11, 3, 0x0B)]
@@ -135,9 +137,9 @@ def test_all_requests_of_one_segment_are_answered_in_order() -> None:
         segment + mbap.encode(50, 10, pdu.read(Table.HOLDING_REGISTERS, start=0, count=50)), 0
     )
     assert events == [Indication(10, 6, None)] * 50 + [Indication(10, 3, None)]
-    answers = session.to_send(0)
-    assert [int.from_bytes(answer[:2], "big") for answer in answers] == list(range(51))
-    assert answers[-1][9:] == b"".join((n * 3).to_bytes(2, "big") for n in range(50))
+    responses = session.to_send(0)
+    assert [int.from_bytes(response[:2], "big") for response in responses] == list(range(51))
+    assert responses[-1][9:] == b"".join((n * 3).to_bytes(2, "big") for n in range(50))
 
 
 def test_a_malformed_frame_harms_only_its_own_connection() -> None:
@@ -145,23 +147,23 @@ def test_a_malformed_frame_harms_only_its_own_connection() -> None:
     bad, good = ServerSession(Responder(plant)), ServerSession(Responder(plant))
     with pytest.raises(RemoteProtocolError, match="byte 14"):
         bad.receive(mbap.encode(1, 10, pdu.write_single_register(1, 7)) + b"\0\2\0\1\0\6\x0a\3\0\0\0\1", 0)
-    assert [answer.hex() for answer in bad.to_send(0)] == ["0001000000060a0600010007"]
+    assert [response.hex() for response in bad.to_send(0)] == ["0001000000060a0600010007"]
     assert bad.lost(0) == [Indication(10, 6, None)]
     assert ask(good, "03 0001 0001") == "03 02 00 07"
 
 
 @reaches("drivers.modbus.wire.server.QUEUED_BYTES_MAX")
-def test_a_peer_that_asks_on_and_takes_no_answers_is_disconnected() -> None:
+def test_peer_that_does_not_read_responses_is_disconnected() -> None:
     session = ServerSession(Responder(Plant()))
     read = mbap.encode(1, 10, pdu.read(Table.HOLDING_REGISTERS, start=0, count=100))
     for _ in range(QUEUED_BYTES_MAX // 2090 + 1):
         assert {event.code for event in session.receive(read * 10, 0)} == {None}, "none is told busy"
-    with pytest.raises(RemoteProtocolError, match="the peer asks, and takes none"):
+    with pytest.raises(RemoteProtocolError, match="the peer sends requests but does not read the responses"):
         session.receive(read, 0)
     assert QUEUED_BYTES_MAX < sum(map(len, session.to_send(0))) <= QUEUED_BYTES_MAX + 10 * 209
 
 
-def test_a_data_model_that_gives_the_wrong_size_is_our_fault() -> None:
+def test_wrong_size_from_the_data_model_is_a_local_error() -> None:
     class Short(Plant):
         def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes:
             return b""
@@ -181,11 +183,11 @@ def test_a_data_model_that_gives_the_wrong_size_is_our_fault() -> None:
         )
     )
 )
-def test_any_bytes_give_answers_or_an_error_the_same_however_cut(parts: list[bytes]) -> None:
+def test_responses_and_errors_are_independent_of_chunking(parts: list[bytes]) -> None:
     stream = b"".join(parts)
-    whole = serve([stream])
-    assert serve([stream[i : i + 1] for i in range(len(stream))]) == whole
-    assert sum(map(len, whole[1])) <= 260 * (len(stream) // 8)
+    expected = serve([stream])
+    assert serve([stream[i : i + 1] for i in range(len(stream))]) == expected
+    assert sum(map(len, expected[1])) <= 260 * (len(stream) // 8)
 
 
 def serve(chunks: list[bytes]) -> tuple[list[Indication], list[bytes], str]:
@@ -197,8 +199,8 @@ def serve(chunks: list[bytes]) -> tuple[list[Indication], list[bytes], str]:
             events += session.receive(chunk, 0)
     except RemoteProtocolError as caught:
         error = str(caught)
-    answers = session.to_send(0)
-    return events + session.lost(0), answers, error
+    responses = session.to_send(0)
+    return events + session.lost(0), responses, error
 
 
 def some_request(choice: int, start: int, count: int) -> bytes:
@@ -224,15 +226,17 @@ request_strategy = st.builds(some_request, st.integers(0, 6), st.integers(0, 210
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.lists(request_strategy, max_size=16), st.lists(st.integers(1, 40)))
-def test_back_to_back_every_request_is_answered_or_refused(requests: list[bytes], sizes: list[int]) -> None:
+def test_back_to_back_every_request_gets_a_response_or_exception(
+    requests: list[bytes], sizes: list[int]
+) -> None:
     client, server = ClientSession(max_in_flight=16), ServerSession(Responder(Plant()))
     for token, request in enumerate(requests):
         client.request(10, request, token=token, timeout_ns=1000, now_ns=0)
     events = []
     for chunk in cut(b"".join(client.to_send(0)), sizes):
         server.receive(chunk, 1)
-        for answer in cut(b"".join(server.to_send(1)), sizes):
-            events += client.receive(answer, 2)
+        for response in cut(b"".join(server.to_send(1)), sizes):
+            events += client.receive(response, 2)
     assert [event.token for event in events] == list(range(len(requests)))
     for event, request in zip(events, requests, strict=True):
         legal = int.from_bytes(request[1:3], "big") < 200
@@ -243,10 +247,12 @@ def test_back_to_back_every_request_is_answered_or_refused(requests: list[bytes]
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.lists(st.tuples(request_strategy, st.integers(0, 4), st.booleans())))
-def test_back_to_back_over_a_link_that_loses_delays_and_cuts(steps: list[tuple[bytes, int, bool]]) -> None:
-    """Whatever the link does: one event for each request, and none from another request's answer."""
+def test_back_to_back_over_a_link_with_loss_delay_and_disconnects(
+    steps: list[tuple[bytes, int, bool]],
+) -> None:
+    """Each request gets exactly one event, and never another request's response."""
     client, server = ClientSession(max_in_flight=4), ServerSession(Responder(Plant()))
-    under_way: list[bytes] = []  # answers the link still holds
+    under_way: list[bytes] = []  # responses still in transit
     outcomes: dict[object, int] = {}
     now = 0
     for token, (request, fate, cuts) in enumerate(steps):

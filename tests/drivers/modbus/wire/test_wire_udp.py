@@ -1,4 +1,4 @@
-"""Modbus in datagrams: each is one frame or none, and a bad one spoils no other."""
+"""Modbus over UDP: a datagram holds one frame, and a malformed one does not affect the others."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ BAD = [b"", GOOD[:-1], GOOD + b"\0", GOOD + GOOD, b"\0\1\0\1" + GOOD[4:], mbap.e
 
 
 @pytest.mark.parametrize("bad", BAD)
-def test_a_bad_answer_is_dropped_and_the_good_one_still_counts(bad: bytes) -> None:
+def test_malformed_response_is_dropped_and_the_valid_one_accepted(bad: bytes) -> None:
     session = ClientSession(has_datagrams=True)
     session.request(17, READ, token="read", timeout_ns=100, now_ns=0)
     assert session.receive(bad, 1) == []
@@ -28,7 +28,7 @@ def test_a_bad_answer_is_dropped_and_the_good_one_still_counts(bad: bytes) -> No
 
 
 @pytest.mark.parametrize("bad", BAD)
-def test_a_bad_request_is_dropped_and_the_next_one_answered(bad: bytes) -> None:
+def test_malformed_request_is_dropped_and_the_next_one_handled(bad: bytes) -> None:
     session = ServerSession(Responder(Registers()), has_datagrams=True)
     assert session.receive(bad, 0) == []
     assert session.malformed == 1
@@ -36,7 +36,7 @@ def test_a_bad_request_is_dropped_and_the_next_one_answered(bad: bytes) -> None:
     assert session.to_send(0) == [GOOD]
 
 
-def test_answers_come_in_any_order_and_a_lost_one_times_out() -> None:
+def test_responses_arrive_in_any_order_and_a_lost_one_times_out() -> None:
     session = ClientSession(max_in_flight=3, has_datagrams=True)
     for number in (1, 2, 3):
         session.request(17, READ, token=number, timeout_ns=100, now_ns=0)
@@ -44,7 +44,7 @@ def test_answers_come_in_any_order_and_a_lost_one_times_out() -> None:
     for number in (3, 1):
         (event,) = session.receive(number.to_bytes(2, "big") + GOOD[2:], 5)
         assert event == Answer(number, bytes.fromhex("0001 0002"), 5)
-    assert session.receive(GOOD, 6) == []  # the network doubled it
+    assert session.receive(GOOD, 6) == []  # a duplicated datagram
     assert session.counters.late == 1
     assert session.on_deadline(100) == [TimedOut(2, was_sent=True)]
 
