@@ -83,7 +83,7 @@ the gateway:
   tags, subscriptions, history, commands with the application in the audit: {status: done, proof: [tests/cluster/storage/test_gateway_service.py]}
 
 costs:
-  writes by 64 clients as fast as those of the native client: {status: todo, why: "0.6 × for tasks of one program, 0.29 × for programs: docs/performance.md"}
+  writes by 64 clients as fast as those of the native client: {status: todo, why: "0.47 × for tasks of one program, 0.23 × for programs: docs/performance.md"}
 
 policies between sites:
   data lies where rules say, as long as they say, and the report proves it: {status: done, proof: [tests/cluster/storage/sites/test_retention.py]}
