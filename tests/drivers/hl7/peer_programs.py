@@ -1,4 +1,4 @@
-"""HL7 senders and receivers that nobody here wrote, as processes that print what they saw. See `peer/`."""
+"""Third-party HL7 senders and receivers, run as processes that print their results. See `peer/`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RECEIVERS = SENDERS
 
 
 class PeerProgram:
-    """One that runs."""
+    """A running third-party sender or receiver."""
 
     def __init__(self, folder: Path, script: str, library: str, port: int, *more: str) -> None:
         if library.startswith("hapi"):  # its classes are in the folder: see `test_mllp_hapi.py`
@@ -39,16 +39,16 @@ class PeerProgram:
 
     @property
     def lines(self) -> list[str]:
-        """What it printed so far, and nothing that is half written."""
+        """The complete lines printed so far."""
         return self._output.read_text().rpartition("\n")[0].splitlines()
 
 
 @contextmanager
 def peer_program(folder: Path, script: str, library: str, port: int, *more: str) -> Iterator[PeerProgram]:
-    """`script`: `send` or `receive`."""
-    one = PeerProgram(folder, script, library, port, *more)
+    """Run a peer program; `script` is `send` or `receive`."""
+    program = PeerProgram(folder, script, library, port, *more)
     try:
-        yield one
+        yield program
     finally:
-        one.process.kill()
-        one.process.wait()
+        program.process.kill()
+        program.process.wait()

@@ -1,4 +1,4 @@
-"""Receivers of HL7 messages that do what a test tells them."""
+"""Scriptable HL7 receivers for tests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Behave = Callable[["Caller", bytes], Awaitable[None]]
 
 
 class Caller:
-    """One connection, as the receiver sees it."""
+    """The receiver's side of one connection."""
 
     def __init__(self, writer: asyncio.StreamWriter) -> None:
         self.writer = writer
@@ -55,32 +55,32 @@ class Receiver:
                     self.messages.append(message)
                     await self.behave(caller, message)
         except ConnectionError:
-            """The gateway has closed it."""
+            """The gateway closed the connection."""
         finally:
             writer.close()
 
 
 @asynccontextmanager
 async def receiving(behave: Behave) -> AsyncIterator[Receiver]:
-    one = Receiver(behave)
-    server = await asyncio.start_server(one.serve, "127.0.0.1", 0)
-    one.port = server.sockets[0].getsockname()[1]
+    receiver = Receiver(behave)
+    server = await asyncio.start_server(receiver.serve, "127.0.0.1", 0)
+    receiver.port = server.sockets[0].getsockname()[1]
     async with server:
-        yield one
-        for task in one.served:
+        yield receiver
+        for task in receiver.served:
             task.cancel()
-        await asyncio.gather(*one.served, return_exceptions=True)
+        await asyncio.gather(*receiver.served, return_exceptions=True)
         await asyncio.sleep(0)
 
 
 @asynccontextmanager
 async def destination(port: int, **keys: object) -> AsyncIterator[Hl7Destination]:
-    words = {"driver": "hl7", "host": f"127.0.0.1:{port}", "timeout": "5s", **keys}
-    one = Hl7Destination(Model.model_validate(words))
+    config = {"driver": "hl7", "host": f"127.0.0.1:{port}", "timeout": "5s", **keys}
+    sender = Hl7Destination(Model.model_validate(config))
     try:
-        yield one
+        yield sender
     finally:
-        one.close()
+        sender.close()
 
 
 def message(number: int, *, accept: str = "", application: str = "", rest: str = "") -> bytes:

@@ -1,4 +1,4 @@
-"""Acknowledgements as real systems use them: modes, late refusals, an empty MSA-2, queries, odd headers."""
+"""Acknowledgements in real systems: modes, late rejections, an empty MSA-2, queries, unusual headers."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ async def bounded(work: Awaitable[T]) -> T:
         return await work
 
 
-async def deferred(one: Hl7Destination, data: bytes, number: int = 0) -> Awaitable[str | None]:
+async def deferred(sender: Hl7Destination, data: bytes, number: int = 0) -> Awaitable[str | None]:
     with pytest.raises(ConfirmationFollows) as later:
-        await one.send(outgoing(data, number))
+        await sender.send(outgoing(data, number))
     return later.value.answer
 
 
 async def silent(_caller: Caller, _data: bytes) -> None:
-    """Send no answer."""
+    """Send no acknowledgement."""
 
 
 async def commits(caller: Caller, data: bytes) -> None:
@@ -48,7 +48,7 @@ async def commits(caller: Caller, data: bytes) -> None:
 @pytest.mark.parametrize(
     ("accept", "application"), [("NE", "ER"), ("ER", "NE"), ("AL", "ER"), ("AL", "AL"), ("SU", "SU")]
 )
-def test_a_late_refusal_counts_for_its_message_while_the_next_are_sent(accept: str, application: str) -> None:
+def test_late_rejection_applies_to_its_message_while_sending_continues(accept: str, application: str) -> None:
     async def refuses_late(caller: Caller, data: bytes) -> None:
         if b"|C3|" in data:
             caller.answer(data, "AA", to="C2")
@@ -58,64 +58,67 @@ def test_a_late_refusal_counts_for_its_message_while_the_next_are_sent(accept: s
             caller.answer(data, "CA")
 
     async def work() -> None:
-        async with receiving(refuses_late) as lab, destination(lab.port, timeout="1h") as one:
+        async with receiving(refuses_late) as lab, destination(lab.port, timeout="1h") as sender:
             first, second = [
-                await deferred(one, message(number, accept=accept, application=application))
+                await deferred(sender, message(number, accept=accept, application=application))
                 for number in (1, 2)
             ]
-            assert await one.send(outgoing(message(3))) is None
-            assert (await first, await second) == ("the receiver answered AE", None)
+            assert await sender.send(outgoing(message(3))) is None
+            assert (await first, await second) == ("the receiver responded with AE", None)
             assert len(lab.messages) == 3
 
     asyncio.run(bounded(work()))
 
 
-def test_silence_is_success_after_the_timeout_and_a_reused_id_waits_for_it() -> None:
+def test_no_ack_is_success_after_timeout_and_reused_id_waits() -> None:
     async def work() -> None:
-        async with receiving(silent) as lab, destination(lab.port, timeout="100ms") as one:
+        async with receiving(silent) as lab, destination(lab.port, timeout="100ms") as sender:
             data = message(1, accept="NE", application="ER")
-            first = asyncio.ensure_future(await deferred(one, data, 1))
-            second = await deferred(one, data, 2)
+            first = asyncio.ensure_future(await deferred(sender, data, 1))
+            second = await deferred(sender, data, 2)
             assert first.done()
             assert (await first, await second) == (None, None)
 
     asyncio.run(work())
 
 
-def test_an_open_message_is_not_delivered_by_closing_the_destination() -> None:
+def test_closing_destination_fails_pending_message() -> None:
     async def work() -> None:
-        async with receiving(commits) as lab, destination(lab.port, timeout="1h") as one:
-            result = await deferred(one, message(1, accept="AL", application="ER"))
+        async with receiving(commits) as lab, destination(lab.port, timeout="1h") as sender:
+            result = await deferred(sender, message(1, accept="AL", application="ER"))
         with pytest.raises(LinkError):
             await result
 
     asyncio.run(work())
 
 
-def test_a_queue_that_holds_on_refusals_waits_for_the_application_acknowledgement() -> None:
+def test_hold_on_rejection_waits_for_application_ack() -> None:
     async def slow(caller: Caller, data: bytes) -> None:
         caller.answer(data, "CA")
         await asyncio.sleep(0.1)
         caller.answer(data, "AE")
 
     async def work() -> None:
-        async with receiving(slow) as lab, destination(lab.port, timeout="1h", refused="hold") as one:
-            assert "AE" in str(await one.send(outgoing(message(1, accept="AL", application="AL"))))
+        async with receiving(slow) as lab, destination(lab.port, timeout="1h", refused="hold") as sender:
+            assert "AE" in str(await sender.send(outgoing(message(1, accept="AL", application="AL"))))
 
     asyncio.run(work())
 
 
-def test_a_commit_only_receiver_stalls_a_queue_that_holds_on_refusals_only_once() -> None:
+def test_commit_only_receiver_stalls_holding_queue_only_once() -> None:
     async def work() -> None:
-        async with receiving(commits) as lab, destination(lab.port, timeout="500ms", refused="hold") as one:
-            assert await one.send(outgoing(message(1, accept="AL", application="AL"))) is None
-            assert await (await deferred(one, message(2, accept="AL", application="AL"))) is None
+        async with (
+            receiving(commits) as lab,
+            destination(lab.port, timeout="500ms", refused="hold") as sender,
+        ):
+            assert await sender.send(outgoing(message(1, accept="AL", application="AL"))) is None
+            assert await (await deferred(sender, message(2, accept="AL", application="AL"))) is None
 
     asyncio.run(work())
 
 
 @pytest.mark.parametrize(("accept", "is_stored"), [("AL", True), ("NE", False)])
-def test_only_a_committed_message_that_is_not_refused_counts_as_stored(accept: str, is_stored: bool) -> None:
+def test_only_committed_and_unrejected_message_counts_as_stored(accept: str, is_stored: bool) -> None:
     async def refuses_late(caller: Caller, data: bytes) -> None:
         if b"|C2|" in data:
             caller.answer(data, "AE", to="C1")
@@ -124,22 +127,22 @@ def test_only_a_committed_message_that_is_not_refused_counts_as_stored(accept: s
             caller.answer(data, "CA")
 
     async def work() -> None:
-        async with receiving(refuses_late) as lab, destination(lab.port, timeout="1h") as one:
+        async with receiving(refuses_late) as lab, destination(lab.port, timeout="1h") as sender:
             with pytest.raises(ConfirmationFollows) as later:
-                await one.send(outgoing(message(1, accept=accept, application="ER")))
+                await sender.send(outgoing(message(1, accept=accept, application="ER")))
             assert later.value.is_stored() == is_stored
-            assert await one.send(outgoing(message(2))) is None
+            assert await sender.send(outgoing(message(2))) is None
             assert not later.value.is_stored()
 
     asyncio.run(bounded(work()))
 
 
 @pytest.mark.parametrize(("asked", "mode"), [("SU", "auto"), ("NE", "original"), ("ER", "commit")])
-def test_silence_is_a_failure_if_success_is_acknowledged(asked: str, mode: str) -> None:
+def test_missing_ack_is_a_failure_if_success_is_acknowledged(asked: str, mode: str) -> None:
     async def work() -> None:
-        async with receiving(silent) as lab, destination(lab.port, timeout="100ms", ack_mode=mode) as one:
+        async with receiving(silent) as lab, destination(lab.port, timeout="100ms", ack_mode=mode) as sender:
             with pytest.raises(TimeoutError):
-                await one.send(outgoing(message(1, accept="NE", application=asked)))
+                await sender.send(outgoing(message(1, accept="NE", application=asked)))
 
     asyncio.run(work())
 
@@ -148,9 +151,9 @@ def test_silence_is_a_failure_if_success_is_acknowledged(asked: str, mode: str) 
 def test_modes_that_need_no_application_acknowledgement(mode: str) -> None:
     async def work() -> None:
         behave = commits if mode == "commit" else silent
-        async with receiving(behave) as lab, destination(lab.port, timeout="1h", ack_mode=mode) as one:
+        async with receiving(behave) as lab, destination(lab.port, timeout="1h", ack_mode=mode) as sender:
             sent = [message(number, accept="AL", application="AL") for number in range(20)]
-            assert [await one.send(outgoing(data)) for data in sent] == [None] * 20
+            assert [await sender.send(outgoing(data)) for data in sent] == [None] * 20
             while lab.messages != sent:  # noqa: ASYNC110 - bounded by the caller
                 await asyncio.sleep(0.01)
 
@@ -162,10 +165,10 @@ def test_a_receiver_that_does_not_read_is_noticed_without_acknowledgements() -> 
         await asyncio.Event().wait()
 
     async def work() -> None:
-        async with receiving(stuck) as lab, destination(lab.port, timeout="100ms", ack_mode="none") as one:
-            assert await one.send(outgoing(message(1))) is None
+        async with receiving(stuck) as lab, destination(lab.port, timeout="100ms", ack_mode="none") as sender:
+            assert await sender.send(outgoing(message(1))) is None
             with pytest.raises(TimeoutError, match="did not read"):
-                await one.send(outgoing(message(2, rest="NTE|" + "x" * 40_000_000)))
+                await sender.send(outgoing(message(2, rest="NTE|" + "x" * 40_000_000)))
 
     asyncio.run(work())
 
@@ -178,13 +181,13 @@ def test_an_empty_msa_2_counts_only_if_configured_and_never_for_the_next_message
         caller.answer(data, "AE" if b"|C2|" in data else "AA", to="")
 
     async def work() -> None:
-        async with receiving(anonymous) as lab, destination(lab.port, empty_msa_2="accept") as one:
-            assert await one.send(outgoing(message(1, accept="AL", application="NE"))) is None
-            assert await one.send(outgoing(message(2))) == "the receiver answered AE"
-            assert await one.send(outgoing(message(3))) is None
-        async with receiving(anonymous) as lab, destination(lab.port, timeout="100ms") as one:
+        async with receiving(anonymous) as lab, destination(lab.port, empty_msa_2="accept") as sender:
+            assert await sender.send(outgoing(message(1, accept="AL", application="NE"))) is None
+            assert await sender.send(outgoing(message(2))) == "the receiver responded with AE"
+            assert await sender.send(outgoing(message(3))) is None
+        async with receiving(anonymous) as lab, destination(lab.port, timeout="100ms") as sender:
             with pytest.raises(TimeoutError):
-                await one.send(outgoing(message(3)))
+                await sender.send(outgoing(message(3)))
 
     asyncio.run(work())
 
@@ -203,7 +206,7 @@ class Intake:
 
 
 def sent_to_source(data: bytes, **keys: str) -> tuple[list[str], list[bytes]]:
-    """Return MSA-1 and MSA-2 of each answer, and the stored messages."""
+    """Return MSA-1 and MSA-2 of each acknowledgement, and the stored messages."""
 
     async def work() -> bytes:
         source = Hl7Receiver(Hl7Source.model_validate({"driver": "hl7", "listen": "127.0.0.1:0", **keys}))
@@ -221,7 +224,7 @@ def sent_to_source(data: bytes, **keys: str) -> tuple[list[str], list[bytes]]:
 
     intake = Intake()
     frames = asyncio.run(bounded(work())).split(b"\x0b")[1:]
-    return [f"{one.code} {one.control_id}" for one in map(read_answer, frames)], intake.stored
+    return [f"{ack.code} {ack.control_id}" for ack in map(read_answer, frames)], intake.stored
 
 
 @pytest.mark.parametrize(
@@ -243,7 +246,7 @@ def test_the_mode_of_a_source_overrides_the_header(mode: str, asked: str, answer
     "kind", [b"QBP^Q22", b"QRY^A19", b"VXQ^V01", b"OSQ^Q06", b"RQA^I08", b"QSB^Q16", b"QVR^Q17"]
 )
 @pytest.mark.parametrize(("asked", "code"), [("", "AR"), ("NE", "AR"), ("AL", "CR")])
-def test_a_query_is_refused(kind: bytes, asked: str, code: str) -> None:
+def test_query_is_rejected(kind: bytes, asked: str, code: str) -> None:
     query = message(1, accept=asked, application=asked).replace(b"ORM^O01", kind)
     assert sent_to_source(query) == ([f"{code} C1"], [])
 
@@ -285,5 +288,5 @@ def test_a_doubled_backslash_in_msh_2_is_read_as_one() -> None:
 
 
 @pytest.mark.parametrize("encoding", [b"^^\\&", b"", b"ABCD"])
-def test_the_refusal_of_invalid_delimiters_names_the_message(encoding: bytes) -> None:
+def test_rejection_of_invalid_delimiters_has_control_id(encoding: bytes) -> None:
     assert sent_to_source(message(1).replace(b"^~\\&", encoding)) == (["AR C1"], [])

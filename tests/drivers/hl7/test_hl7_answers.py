@@ -1,4 +1,4 @@
-"""When a message is answered, with what, and what an answer of somebody else says."""
+"""Choosing, building and parsing HL7 acknowledgements."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ def message(
         ("AL", "AL", ["CA", "AA"], ["CE"]),
         ("ER", "AL", ["AA"], ["CE"]),
         ("SU", "ER", ["CA"], ["AE"]),
-        ("EVN", "A01", ["AA"], ["AE"]),  # of a message whose segments have no ends: original mode
+        ("EVN", "A01", ["AA"], ["AE"]),  # a message without segment terminators: original mode
     ],
 )
-def test_the_sender_says_which_answers_it_wants(
+def test_header_selects_ack_codes(
     accept: str, application: str, stored: list[str], refused: list[str]
 ) -> None:
     header = read_header(message(accept=accept, application=application))
@@ -49,22 +49,22 @@ def test_the_sender_says_which_answers_it_wants(
     assert list(codes_for(header, REJECTED)) == [code.replace("E", "R") for code in refused]
 
 
-def test_an_answer_names_the_message_and_goes_back_where_it_came_from() -> None:
+def test_ack_has_control_id_and_swaps_sender_and_receiver() -> None:
     header = read_header(message())
-    answer = make_answer(header, "AA", control_id="A7", time="20260102030405+0000")
-    assert answer.split(b"\r") == [
+    ack = make_answer(header, "AA", control_id="A7", time="20260102030405+0000")
+    assert ack.split(b"\r") == [
         b"MSH|^~\\&|GW|CLINIC|HIS|WARD|20260102030405+0000||ACK^A01|A7|P|2.5.1",
         b"MSA|AA|C1",
         b"",
     ]
-    assert read_answer(answer) == Answer("AA", "C1")
+    assert read_answer(ack) == Answer("AA", "C1")
 
 
-def test_an_answer_has_the_delimiters_of_the_message() -> None:
+def test_ack_uses_delimiters_of_the_message() -> None:
     header = read_header(message().replace(b"|", b":").replace(b"^~", b";~"))
-    answer = make_answer(header, "AA", control_id="A7", time="2026")
-    assert b"\rMSA:AA:C1\r" in answer
-    assert read_answer(answer) == Answer("AA", "C1")
+    ack = make_answer(header, "AA", control_id="A7", time="2026")
+    assert b"\rMSA:AA:C1\r" in ack
+    assert read_answer(ack) == Answer("AA", "C1")
 
 
 @pytest.mark.parametrize(
@@ -74,12 +74,12 @@ def test_an_answer_has_the_delimiters_of_the_message() -> None:
         ("2.3", b"ERR|MRG^1^1^102&Data type error&HL70357"),
     ],
 )
-def test_a_refusal_names_its_place_as_the_version_has_it(version: str, segment: bytes) -> None:
+def test_error_location_format_depends_on_version(version: str, segment: bytes) -> None:
     header = read_header(message(version=version))
-    fault = Fault("found it again", "MRG-1", "102")
-    answer = make_answer(header, "AE", control_id="A7", time="2026", fault=fault)
-    assert segment in answer.split(b"\r")
-    assert read_answer(answer) == Answer("AE", "C1", "102 Data type error at MRG-1")
+    error = Fault("found it again", "MRG-1", "102")
+    ack = make_answer(header, "AE", control_id="A7", time="2026", fault=error)
+    assert segment in ack.split(b"\r")
+    assert read_answer(ack) == Answer("AE", "C1", "102 Data type error at MRG-1")
 
 
 @pytest.mark.parametrize(
@@ -93,32 +93,32 @@ def test_a_refusal_names_its_place_as_the_version_has_it(version: str, segment: 
         (b"ERR|Jane Doe 4711 is unknown", ""),
     ],
 )
-def test_free_text_of_an_answer_is_never_repeated(segment: bytes, reason: str) -> None:
-    found = read_answer(b"MSH|^~\\&\rMSA|AE|C1|Jane Doe is unknown\r" + segment + b"\r")
-    assert found is not None
-    assert (found.code, found.reason) == ("AE", reason)
+def test_free_text_of_ack_is_never_exposed(segment: bytes, reason: str) -> None:
+    ack = read_answer(b"MSH|^~\\&\rMSA|AE|C1|Jane Doe is unknown\r" + segment + b"\r")
+    assert ack is not None
+    assert (ack.code, ack.reason) == ("AE", reason)
 
 
-def test_other_messages_are_no_answers() -> None:
+def test_other_messages_are_not_acks() -> None:
     assert read_answer(message()) is None
 
 
-def test_a_merge_of_a_patient_with_itself_is_refused_at_mrg_1() -> None:
+def test_patient_self_merge_is_rejected_at_mrg_1() -> None:
     merge = message(kind="ADT^A40") + b"MRG|4711\r"
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         accepted_header(merge)
-    assert refused.value.fault.place == "MRG-1"
-    assert "4711" not in refused.value.fault.text
+    assert raised.value.fault.place == "MRG-1"
+    assert "4711" not in raised.value.fault.text
     assert accepted_header(merge.replace(b"MRG|4711", b"MRG|4712")).trigger == "A40"
 
 
-def test_accounts_of_one_patient_are_merged_and_none_into_itself() -> None:
+def test_account_merge_is_accepted_unless_into_itself() -> None:
     account = f"PID|||4711{'|' * 15}K1\r".encode()
     merge = message(kind="ADT^A41").replace(b"PID|||4711\r", account) + b"MRG|4711||K2\r"
     assert accepted_header(merge).trigger == "A41"
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         accepted_header(merge.replace(b"K2", b"K1"))
-    assert refused.value.fault.place == "MRG-3"
+    assert raised.value.fault.place == "MRG-3"
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_accounts_of_one_patient_are_merged_and_none_into_itself() -> None:
     [
         ("4711^^^NORTH", "4711^^^SOUTH", False),
         ("4711^^^MRN&1.2.3&ISO", "4711^^^MRN&1.2.4&ISO", False),
-        ("4711^^^NORTH", "4711", False),  # of the facility that sends it
+        ("4711^^^NORTH", "4711", False),  # assigned by the sending facility
         ("4711^^^WARD", "4711", True),
         ("4711^^^NORTH&1.2.3&ISO^MR", "4711^^^NORTH", True),
         ("4711^^^NORTH", "4711^^^NORTH&1.2.3&ISO", True),
@@ -136,7 +136,7 @@ def test_accounts_of_one_patient_are_merged_and_none_into_itself() -> None:
         ("4711^^^NORTH~9^^^SSA", "4711^^^NORTH", True),
     ],
 )
-def test_a_patient_is_a_number_of_who_gave_it(kept: str, given_up: str, is_one: bool) -> None:
+def test_patient_identity_includes_assigning_authority(kept: str, given_up: str, is_one: bool) -> None:
     merge = message(kind="ADT^A40").replace(b"4711", kept.encode()) + f"MRG|{given_up}\r".encode()
     if is_one:
         with pytest.raises(Refused):
@@ -153,14 +153,14 @@ def test_a_patient_is_a_number_of_who_gave_it(kept: str, given_up: str, is_one: 
         (message(kind="QBP^Q22"), "MSH-9", REJECTED),
     ],
 )
-def test_what_cannot_be_taken(data: bytes, place: str, outcome: str) -> None:
-    with pytest.raises(Refused) as refused:
+def test_unacceptable_messages_are_rejected(data: bytes, place: str, outcome: str) -> None:
+    with pytest.raises(Refused) as raised:
         accepted_header(data)
-    assert (refused.value.fault.place, refused.value.outcome) == (place, outcome)
+    assert (raised.value.fault.place, raised.value.outcome) == (place, outcome)
 
 
-def test_a_character_set_is_written_where_there_is_none() -> None:
+def test_missing_character_set_is_added() -> None:
     latin = message().replace(b"4711", "Müller".encode("latin-1"))
-    known = with_character_set(latin, read_header(latin).delimiters, "8859/1")
-    assert parse(known).segments[1][3] == "Müller"
-    assert known.count(b"\r") == latin.count(b"\r")
+    labelled = with_character_set(latin, read_header(latin).delimiters, "8859/1")
+    assert parse(labelled).segments[1][3] == "Müller"
+    assert labelled.count(b"\r") == latin.count(b"\r")

@@ -1,4 +1,4 @@
-"""Messages to receivers that are slow, wrong or gone: each arrives, and no answer is taken for another's."""
+"""Delivery to slow, faulty or absent receivers: every message arrives and is matched to its own ACK."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ async def accepts(caller: Caller, data: bytes) -> None:
 
 def test_messages_arrive_in_order_over_one_connection() -> None:
     async def work() -> None:
-        async with receiving(accepts) as lab, destination(lab.port) as one:
+        async with receiving(accepts) as lab, destination(lab.port) as sender:
             for number in range(50):
-                assert await one.send(outgoing(message(number))) is None
+                assert await sender.send(outgoing(message(number))) is None
             assert lab.messages == [message(number) for number in range(50)]
             assert lab.connections == 1
 
     asyncio.run(work())
 
 
-def test_each_of_several_connections_has_a_message_under_way() -> None:
-    """The first one has no answer: the others pass it, and its next copy goes where its answer may come."""
+def test_each_connection_has_its_own_message_in_flight() -> None:
+    """Other messages overtake an unacknowledged one, which is resent on the same connection."""
 
     async def stuck(caller: Caller, data: bytes) -> None:
         callers.setdefault(caller, []).append(data)
@@ -37,23 +37,23 @@ def test_each_of_several_connections_has_a_message_under_way() -> None:
 
     async def work() -> None:
         nonlocal lab
-        async with receiving(stuck) as lab, destination(lab.port, connections=2, timeout="1s") as one:
-            first = asyncio.create_task(one.send(outgoing(message(1))))
+        async with receiving(stuck) as lab, destination(lab.port, connections=2, timeout="1s") as sender:
+            first = asyncio.create_task(sender.send(outgoing(message(1))))
             for number in (2, 3, 4):
-                assert await one.send(outgoing(message(number))) is None
+                assert await sender.send(outgoing(message(number))) is None
             with pytest.raises(TimeoutError):
                 await first
-            both = one.send(outgoing(message(5))), one.send(outgoing(message(1)))
-            assert await asyncio.gather(*both) == [None, None]
-            assert sorted(callers.values()) == [[message(1)] * 2, [message(one) for one in (2, 3, 4, 5)]]
-            assert (lab.connections, one.strangers) == (2, 0)
+            sends = sender.send(outgoing(message(5))), sender.send(outgoing(message(1)))
+            assert await asyncio.gather(*sends) == [None, None]
+            assert sorted(callers.values()) == [[message(1)] * 2, [message(index) for index in (2, 3, 4, 5)]]
+            assert (lab.connections, sender.strangers) == (2, 0)
 
     lab, callers = None, {}
     asyncio.run(work())
 
 
-def test_a_receiver_that_closes_after_each_message_gets_the_next_one_at_once() -> None:
-    """The next message goes out before the end of the connection is seen."""
+def test_reconnects_immediately_if_receiver_closes_after_each_message() -> None:
+    """The next message is sent before the close is detected."""
 
     async def closes(caller: Caller, data: bytes) -> None:
         if caller in greeted:
@@ -64,17 +64,17 @@ def test_a_receiver_that_closes_after_each_message_gets_the_next_one_at_once() -
 
     async def work() -> None:
         nonlocal lab
-        async with receiving(closes) as lab, destination(lab.port) as one:
+        async with receiving(closes) as lab, destination(lab.port) as sender:
             for number in range(3):
-                assert await one.send(outgoing(message(number))) is None
+                assert await sender.send(outgoing(message(number))) is None
             assert lab.connections == 3
 
     lab, greeted = None, []
     asyncio.run(work())
 
 
-def test_a_late_answer_counts_for_its_own_message_alone() -> None:
-    """The receiver answers the first message only after the second one has arrived."""
+def test_late_ack_applies_only_to_its_own_message() -> None:
+    """The receiver acknowledges the first message only after the second has arrived."""
 
     async def late(caller: Caller, data: bytes) -> None:
         if lab.messages.count(data) == 1 and b"|C1|" in data:
@@ -87,63 +87,67 @@ def test_a_late_answer_counts_for_its_own_message_alone() -> None:
 
     async def work() -> None:
         nonlocal lab
-        async with receiving(late) as lab, destination(lab.port, timeout="200ms") as one:
+        async with receiving(late) as lab, destination(lab.port, timeout="200ms") as sender:
             with pytest.raises(TimeoutError):
-                await one.send(outgoing(message(1)))
-            assert await one.send(outgoing(message(1))) is None
-            assert "AE" in str(await one.send(outgoing(message(2))))
-            assert one.strangers == 1
+                await sender.send(outgoing(message(1)))
+            assert await sender.send(outgoing(message(1))) is None
+            assert "AE" in str(await sender.send(outgoing(message(2))))
+            assert sender.strangers == 1
             assert lab.connections == 1
 
     lab = None
     asyncio.run(work())
 
 
-def test_an_answer_in_the_pause_before_the_next_copy_saves_the_copy() -> None:
+def test_ack_before_retry_prevents_resend() -> None:
     async def slow(caller: Caller, data: bytes) -> None:
         await asyncio.sleep(0.3)
         caller.answer(data)
 
     async def work() -> None:
-        async with receiving(slow) as lab, destination(lab.port, timeout="100ms") as one:
+        async with receiving(slow) as lab, destination(lab.port, timeout="100ms") as sender:
             with pytest.raises(TimeoutError):
-                await one.send(outgoing(message(1)))
+                await sender.send(outgoing(message(1)))
             await asyncio.sleep(0.5)
-            assert await one.send(outgoing(message(1))) is None
+            assert await sender.send(outgoing(message(1))) is None
             assert lab.messages == [message(1)]
 
     asyncio.run(work())
 
 
-def test_a_receiver_that_never_answers_holds_the_queue_after_some_copies() -> None:
+def test_queue_is_held_after_unacknowledged_copies() -> None:
     async def silent(_caller: Caller, _data: bytes) -> None:
-        """Says nothing."""
+        """Send no acknowledgement."""
 
     async def work() -> None:
-        async with receiving(silent) as lab, destination(lab.port, timeout="100ms", copies=2) as one:
+        async with receiving(silent) as lab, destination(lab.port, timeout="100ms", copies=2) as sender:
             for _ in range(2):
                 with pytest.raises(TimeoutError):
-                    await one.send(outgoing(message(1)))
-            with pytest.raises(HoldQueue, match="did not answer 2 copies"):
-                await one.send(outgoing(message(1)))
+                    await sender.send(outgoing(message(1)))
+            with pytest.raises(HoldQueue, match="did not acknowledge 2 copies"):
+                await sender.send(outgoing(message(1)))
             assert len(lab.messages) == 2
-            with pytest.raises(TimeoutError):  # somebody has released it
-                await one.send(outgoing(message(1)))
+            with pytest.raises(TimeoutError):  # as after an operator has released the queue
+                await sender.send(outgoing(message(1)))
             assert len(lab.messages) == 3
 
     asyncio.run(work())
 
 
-def test_a_receiver_that_answers_with_an_id_of_its_own_is_told_from_a_silent_one() -> None:
+def test_ack_with_wrong_control_id_is_distinguished_from_no_ack() -> None:
     async def other(caller: Caller, data: bytes) -> None:
         caller.answer(data, to="X9")
 
     async def work() -> None:
-        async with receiving(other) as lab, destination(lab.port, timeout="100ms", copies=1) as one:
-            with pytest.raises(TimeoutError, match=r"no answer within 0.1 s, but 1 for another control id"):
-                await one.send(outgoing(message(1)))
-            with pytest.raises(HoldQueue, match=r"did not answer 1 copies .*, but 1 for another control id"):
-                await one.send(outgoing(message(1)))
+        async with receiving(other) as lab, destination(lab.port, timeout="100ms", copies=1) as sender:
+            with pytest.raises(
+                TimeoutError, match=r"no acknowledgement within 0.1 s, but 1 for another control id"
+            ):
+                await sender.send(outgoing(message(1)))
+            with pytest.raises(
+                HoldQueue, match=r"did not acknowledge 1 copies .*, but 1 for another control id"
+            ):
+                await sender.send(outgoing(message(1)))
 
     asyncio.run(work())
 
@@ -155,16 +159,16 @@ def test_a_connection_that_was_closed_is_noticed_before_the_next_message() -> No
         caller.writer.close()
 
     async def work() -> None:
-        async with receiving(closes) as lab, destination(lab.port) as one:
+        async with receiving(closes) as lab, destination(lab.port) as sender:
             for number in range(3):
-                assert await one.send(outgoing(message(number))) is None
+                assert await sender.send(outgoing(message(number))) is None
                 await asyncio.sleep(0.05)
             assert (lab.connections, len(lab.messages)) == (3, 3)
 
     asyncio.run(work())
 
 
-def test_a_message_whose_connection_is_lost_is_sent_again() -> None:
+def test_message_is_resent_after_connection_loss() -> None:
     async def cuts(caller: Caller, data: bytes) -> None:
         if len(lab.messages) == 1:
             caller.writer.transport.abort()
@@ -173,78 +177,80 @@ def test_a_message_whose_connection_is_lost_is_sent_again() -> None:
 
     async def work() -> None:
         nonlocal lab
-        async with receiving(cuts) as lab, destination(lab.port) as one:
-            with pytest.raises(LinkError, match="before it answered"):
-                await one.send(outgoing(message(1)))
-            assert await one.send(outgoing(message(1))) is None
+        async with receiving(cuts) as lab, destination(lab.port) as sender:
+            with pytest.raises(LinkError, match="before the acknowledgement arrived"):
+                await sender.send(outgoing(message(1)))
+            assert await sender.send(outgoing(message(1))) is None
             assert lab.messages == [message(1), message(1)]
 
     lab = None
     asyncio.run(work())
 
 
-def test_stored_is_not_the_last_word_where_the_message_asks_for_more() -> None:
+def test_commit_ack_is_not_final_if_application_ack_is_requested() -> None:
     async def enhanced(caller: Caller, data: bytes) -> None:
         caller.answer(data, "CA")
         await asyncio.sleep(0.1)
         caller.answer(data, "AR")
 
     async def work() -> None:
-        async with receiving(enhanced) as lab, destination(lab.port) as one:
-            assert await one.send(outgoing(message(1, accept="AL", application="NE"))) is None
-            refusal = await one.send(outgoing(message(2, accept="AL", application="AL")))
-            assert refusal == "the receiver answered AR"
+        async with receiving(enhanced) as lab, destination(lab.port) as sender:
+            assert await sender.send(outgoing(message(1, accept="AL", application="NE"))) is None
+            rejection = await sender.send(outgoing(message(2, accept="AL", application="AL")))
+            assert rejection == "the receiver responded with AR"
 
     asyncio.run(work())
 
 
-def test_every_refusal_of_both_modes_is_one() -> None:
+def test_all_negative_ack_codes_are_rejections() -> None:
     async def refuses(caller: Caller, data: bytes) -> None:
         caller.answer(data, codes[len(lab.messages) - 1])
 
     async def work() -> None:
         nonlocal lab
-        async with receiving(refuses) as lab, destination(lab.port) as one:
-            found = [await one.send(outgoing(message(number, accept="AL"))) for number in range(len(codes))]
-            assert found == [f"the receiver answered {code}" for code in codes]
+        async with receiving(refuses) as lab, destination(lab.port) as sender:
+            results = [
+                await sender.send(outgoing(message(number, accept="AL"))) for number in range(len(codes))
+            ]
+            assert results == [f"the receiver responded with {code}" for code in codes]
 
     lab, codes = None, ["AE", "AR", "CE", "CR"]
     asyncio.run(work())
 
 
-def test_what_was_stored_is_not_sent_again() -> None:
+def test_committed_message_is_not_resent() -> None:
     async def forgets(caller: Caller, data: bytes) -> None:
         caller.answer(data, "CA")
 
     async def work() -> None:
-        async with receiving(forgets) as lab, destination(lab.port, timeout="100ms") as one:
-            assert await one.send(outgoing(message(1, accept="AL", application="AL"))) is None
+        async with receiving(forgets) as lab, destination(lab.port, timeout="100ms") as sender:
+            assert await sender.send(outgoing(message(1, accept="AL", application="AL"))) is None
             assert len(lab.messages) == 1
 
     asyncio.run(work())
 
 
-def test_a_message_that_wants_no_answer_is_sent_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_message_requesting_no_ack_is_sent_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.hl7.connection.SILENCE_S", 0.05)
 
     async def silent(_caller: Caller, _data: bytes) -> None:
-        """As it was asked."""
+        """Send no acknowledgement."""
 
     async def work() -> None:
-        async with receiving(silent) as lab, destination(lab.port) as one:
-            assert await one.send(outgoing(message(1, accept="NE", application="NE"))) is None
+        async with receiving(silent) as lab, destination(lab.port) as sender:
+            assert await sender.send(outgoing(message(1, accept="NE", application="NE"))) is None
             assert lab.messages == [message(1, accept="NE", application="NE")]
 
     asyncio.run(work())
 
 
-def test_an_answer_with_other_delimiters() -> None:
+def test_ack_with_other_delimiters() -> None:
     async def other(caller: Caller, _data: bytes) -> None:
         caller.say(b"MSH:;~\\&:LAB::GW::2026::ACK:9:P:2.5\rMSA:AA:C1\r")
 
     async def work() -> None:
-        async with receiving(other) as lab, destination(lab.port) as one:
-            assert await one.send(outgoing(message(1))) is None
+        async with receiving(other) as lab, destination(lab.port) as sender:
+            assert await sender.send(outgoing(message(1))) is None
 
     asyncio.run(work())
 
@@ -252,13 +258,13 @@ def test_an_answer_with_other_delimiters() -> None:
 @pytest.mark.parametrize("end", ["\n", "\r\n"])
 def test_files_with_other_line_ends_are_sent_as_messages(end: str) -> None:
     async def work() -> None:
-        async with receiving(accepts) as lab, destination(lab.port) as one:
+        async with receiving(accepts) as lab, destination(lab.port) as sender:
             saved = b"\xef\xbb\xbf" + message(1).replace(b"\r", end.encode())
-            assert await one.send(outgoing(saved, 7, file_name="1.hl7")) is None
-            assert await one.send(outgoing(saved, 8)) is None  # of another system, not a file
+            assert await sender.send(outgoing(saved, 7, file_name="1.hl7")) is None
+            assert await sender.send(outgoing(saved, 8)) is None  # from another system, not from a file
             assert lab.messages == [message(1), saved]
-        async with receiving(accepts) as lab, destination(lab.port, line_ends="cr") as one:
-            assert await one.send(outgoing(saved, 8)) is None
+        async with receiving(accepts) as lab, destination(lab.port, line_ends="cr") as sender:
+            assert await sender.send(outgoing(saved, 8)) is None
             assert lab.messages == [message(1)]
 
     asyncio.run(work())
@@ -266,19 +272,19 @@ def test_files_with_other_line_ends_are_sent_as_messages(end: str) -> None:
 
 def test_ten_megabytes_in_one_field() -> None:
     async def work() -> None:
-        async with receiving(accepts) as lab, destination(lab.port) as one:
+        async with receiving(accepts) as lab, destination(lab.port) as sender:
             long = message(1, rest="OBX|1|ED|PDF||" + "J" * 10_000_000 + "\rOBX|2|ST|X||behind it\r")
-            assert await one.send(outgoing(long)) is None
+            assert await sender.send(outgoing(long)) is None
             assert lab.messages == [long]
 
     asyncio.run(work())
 
 
-def test_what_is_no_message_is_refused_and_nobody_is_asked() -> None:
+def test_invalid_message_is_rejected_without_connecting() -> None:
     async def work() -> None:
-        async with destination(dead_port()) as one:
-            assert "expected an HL7 v2 message" in str(await one.send(outgoing(b"hello", 1)))
+        async with destination(dead_port()) as sender:
+            assert "expected an HL7 v2 message" in str(await sender.send(outgoing(b"hello", 1)))
             with pytest.raises(LinkError, match="refused"):
-                await one.send(outgoing(message(1)))
+                await sender.send(outgoing(message(1)))
 
     asyncio.run(work())

@@ -1,4 +1,4 @@
-"""Texts and segments that other products lost or broke, as their users reported."""
+"""Text and segments that other products lost or corrupted, as reported by their users."""
 
 from __future__ import annotations
 
@@ -22,9 +22,7 @@ HEAD = "MSH|^~\\&|LAB||GW||20260131080000||ORU^R01|1|P|2.5.1\r"
         (r"4\5 re.", r"4\5 re.", r"4\E\5 re."),
     ],
 )
-def test_a_text_is_itself_in_json_and_fhir_and_escaped_on_the_way_back(
-    sent: str, meant: str, back: str
-) -> None:
+def test_text_is_unescaped_in_json_and_fhir_and_escaped_in_hl7(sent: str, meant: str, back: str) -> None:
     to_fhir, to_hl7 = (
         document_translator(load_document_map(MAPS / "hl7" / f"{name}.yaml"), gateway="gw", site="s")
         for name in ("oru-r01-to-observation", "observation-to-oru-r01")
@@ -39,16 +37,16 @@ def test_a_text_is_itself_in_json_and_fhir_and_escaped_on_the_way_back(
     assert returned.document.data.count(b"\r") == 3  # MSH, OBR, OBX
 
 
-def test_the_segment_behind_an_attachment_is_whole() -> None:
+def test_segment_after_attachment_is_intact() -> None:
     message = f"{HEAD}OBX|1|ED|PDF||^IM^PDF^Base64^{'J' * 10_000_000}\rOBX|2|ST|b||behind it\r".encode()
     (part,) = KIND.parts(message, "")
     assert len(KIND.select("OBX[1]-5.5")(part)) == 10_000_000
     assert KIND.select("OBX[2]-5")(part) == "behind it"
 
 
-def test_z_segments_may_stand_anywhere() -> None:
+def test_z_segments_may_appear_anywhere() -> None:
     message = f"{HEAD}ZMH|a\rPID|||1\rZPI|b|c^d\rOBR|1\rZOB|e\rOBX|1|ST|x||y\rZOB|f\r".encode()
     (part,) = KIND.parts(message, "")
-    assert [one[0] for one in part.message.segments] == "MSH ZMH PID ZPI OBR ZOB OBX ZOB".split()
-    found = [KIND.select(path)(part) for path in ("ZMH-1", "ZPI-2.2", "ZOB-1", "ZOB[2]-1")]
-    assert found == ["a", "d", "e", "f"]
+    assert [segment[0] for segment in part.message.segments] == "MSH ZMH PID ZPI OBR ZOB OBX ZOB".split()
+    values = [KIND.select(path)(part) for path in ("ZMH-1", "ZPI-2.2", "ZOB-1", "ZOB[2]-1")]
+    assert values == ["a", "d", "e", "f"]

@@ -1,4 +1,4 @@
-"""Pieces of messages for maps: which segments belong together, and where a piece of a field is."""
+"""Message nodes for maps: segment groups and paths within fields."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ TWO_PATIENTS = "\r".join([
 
 
 def found(path: str, *inner: str) -> list[object]:
-    """The values at a place, then at one within each piece, and so on."""
+    """Return the values at `path`, applying each `inner` path to the previous results."""
     nodes = list(KIND.nodes_of(TWO_PATIENTS, ""))
-    for one in (path, *inner):
-        find = KIND.nodes(one)
-        nodes = [piece for node in nodes for piece in find(node)]
+    for step in (path, *inner):
+        find = KIND.nodes(step)
+        nodes = [child for node in nodes for child in find(node)]
     return [KIND.value(node) for node in nodes]
 
 
@@ -41,7 +41,7 @@ def found(path: str, *inner: str) -> list[object]:
         ("OBX[*]", "PID-3", ["111", "111", "111", "222"]),
         ("OBX[*]", "PV1-19", ["V1", "V1", "V1"]),  # the second patient has no visit
         ("OBX[*]", "OBR-4", ["x", "x", "y", "z"]),
-        ("OBR[*]", "ORC-2", ["P1"]),  # the order number of the first is not that of the second
+        ("OBR[*]", "ORC-2", ["P1"]),  # the first order's number does not apply to the second
         ("OBR[*]", "OBX[*]", ["OBX[1]", "OBX[2]", "OBX[3]", "OBX[4]"]),
         ("OBR[*]", "NTE-3", ["of the order"]),
         ("OBX[*]", "NTE[*]", ["NTE[2]", "NTE[3]"]),
@@ -53,16 +53,16 @@ def found(path: str, *inner: str) -> list[object]:
         ("PID[2]-3[*]", "CX.4", ["A", "B"]),
         ("PID[2]-3[*]", "CX.4.2", ["1.2"]),
         ("OBX[4]-5", ".", ["4"]),
-        ("OBX[4]-5", ".*", ["4&5"]),  # a text has no parts, whatever stands in it
+        ("OBX[4]-5", ".*", ["4&5"]),  # a text field has no components, whatever it contains
     ],
 )
-def test_a_piece_counts_with_those_it_belongs_to(path: str, inner: str, expected: list[str]) -> None:
+def test_inner_path_is_resolved_within_the_group(path: str, inner: str, expected: list[str]) -> None:
     assert found(path, inner) == expected
 
 
 @pytest.mark.parametrize("path", ["PID-0", "pid-3", "PID-3.1.1.1", "", "CX.0"])
-def test_another_place_is_refused(path: str) -> None:
-    with pytest.raises(ValueError, match="expected a place such as"):
+def test_invalid_path_is_rejected(path: str) -> None:
+    with pytest.raises(ValueError, match="expected a field path such as"):
         KIND.nodes(path)
 
 
@@ -91,11 +91,11 @@ def test_a_message_is_written_from_nested_objects() -> None:
     [
         ({"MSH": {}}, "found no list"),
         ([{"PID": {3: "1"}}], "expected MSH"),
-        ([{"MSH": {2: "x"}}], "made here"),
+        ([{"MSH": {2: "x"}}], "generated automatically"),
         ([{"MSH": {3: "x"}}, {"PID": {"name": "x"}}], "found 'name' in PID"),
         ([{"MSH": {3: "x"}}, {"PID": {3: "x"}, "OBX": {3: "x"}}], "found no segment"),
     ],
 )
-def test_a_message_that_cannot_be_written_is_found_early(template: object, said: str) -> None:
+def test_invalid_template_is_rejected_early(template: object, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         KIND.write_body(template)

@@ -48,14 +48,14 @@ HEAD = re.compile(rb"(?:\A|(?<=[\r\n\x0b])|(?<=\xef\xbb\xbf))(?:MSH|BTS)(?=[^A-Z
 @settings(max_examples=150)
 @given(FILES, st.integers(1, 9), st.integers(1, 9))
 def test_block_boundaries_change_nothing(data: bytes, block: int, chunk: int) -> None:
-    heads = [one.start() for one in HEAD.finditer(data)]
+    heads = [match.start() for match in HEAD.finditer(data)]
     parts = [data[start:end] for start, end in zip(heads, [*heads[1:], None], strict=False)]
     messages = [
-        re.split(rb"\x1c(?=[\r\n\x0b]|\Z)", one.removesuffix(blocks.MARK))[0]
-        for one in parts
-        if one[:3] == b"MSH"
+        re.split(rb"\x1c(?=[\r\n\x0b]|\Z)", part.removesuffix(blocks.MARK))[0]
+        for part in parts
+        if part[:3] == b"MSH"
     ]
-    whole = b"MSH|\r" + data
+    full_message = b"MSH|\r" + data
     with pytest.MonkeyPatch.context() as patch:
         for module in (blocks, batches):
             patch.setattr(module, "BLOCK_BYTES", block)
@@ -64,10 +64,12 @@ def test_block_boundaries_change_nothing(data: bytes, block: int, chunk: int) ->
         assert (
             list(batches.split_chunks(data[at : at + chunk] for at in range(0, len(data), chunk))) == messages
         )
-        assert blocks.with_one_end(whole) == re.sub(rb"(?<!\r)\n(?=[A-Z][A-Z0-9]{2}\|)", b"\r", whole)
+        assert blocks.with_one_end(full_message) == re.sub(
+            rb"(?<!\r)\n(?=[A-Z][A-Z0-9]{2}\|)", b"\r", full_message
+        )
         assert b"".join(blocks.segment_blocks(data, b"\r")) == data
-        assert blocks.with_short_fields(whole) == b"|".join(
-            shortened(one, block) for one in whole.split(b"|")
+        assert blocks.with_short_fields(full_message) == b"|".join(
+            shortened(field, block) for field in full_message.split(b"|")
         )
 
 
@@ -80,7 +82,7 @@ def shortened(field: bytes, size: int) -> bytes:
 def test_parsing_stops_at_the_segment_limit() -> None:
     most = message(1) + b"NTE|\r\r" * (wire.SEGMENTS_MAX - 2)
     assert wire.parse(most).count("NTE") == wire.SEGMENTS_MAX - 2
-    with pytest.raises(ValueError, match=f"other bytes in segment {wire.SEGMENTS_MAX + 1}"):
+    with pytest.raises(ValueError, match=f"invalid bytes in segment {wire.SEGMENTS_MAX + 1}"):
         wire.parse(most + b"NTE|\xff\r")
     with pytest.raises(DocumentTooLarge, match="more than 100000 segments"):
         wire.parse(most + b"NTE|\r" * 50_000 + b"NTE|\xff\r")  # the last segment is never decoded
@@ -96,7 +98,7 @@ def test_only_the_start_of_an_endless_header_is_read() -> None:
 def test_many_kinds_of_segments_do_not_multiply_the_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.hl7.documents.PART_SEGMENTS_MAX", 1000)
     assert len(KIND.parts(message(1, rest="OBX|\r" * 50), "OBX")) == 50
-    with pytest.raises(DocumentTooLarge, match="kinds of segments"):
+    with pytest.raises(DocumentTooLarge, match="segment types"):
         KIND.parts(message(1, rest="".join(f"Z{number:02}|\rOBX|\r" for number in range(50))), "OBX")
 
 
@@ -150,7 +152,7 @@ def test_connections_share_one_budget_for_large_messages(monkeypatch: pytest.Mon
             assert all(len(rest) > 3 << 19 for rest in rests[1:])
             assert not connect().offer(framed(message(0)))
             await until(lambda: store.arrived == 2)
-            lines.pop(1).wire.reset()  # it gives up, and must not keep its place
+            lines.pop(1).wire.reset()  # a disconnected sender must leave the queue
             store.is_running.set()
             await asyncio.gather(*map(Line.send, lines[1:], rests[2:]))
             await until(lambda: all(line.answers() for line in lines))
@@ -159,7 +161,7 @@ def test_connections_share_one_budget_for_large_messages(monkeypatch: pytest.Mon
 
 
 @reaches("drivers.hl7.inbound.UNSENT_BYTES_MAX")
-def test_a_sender_that_reads_no_answers_has_to_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sender_that_does_not_read_acks_is_paused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inbound, "UNSENT_BYTES_MAX", 500)
 
     async def work() -> None:
@@ -182,7 +184,7 @@ def test_many_repeated_messages_in_one_read_do_not_recurse() -> None:
             store.is_running.set()
             line = connect()
             line.sender.link_events([message(number) for number in range(1000)])
-            assert len(store.stored) < 100  # other callbacks have their turn
+            assert len(store.stored) < 100  # other callbacks get to run
             await until(lambda: line.answers() == ids(1000))
 
     asyncio.run(work())
@@ -201,24 +203,24 @@ def test_the_messages_of_a_batch_do_not_wait_for_the_disk_one_by_one() -> None:
     asyncio.run(work())
 
 
-def test_a_refused_batch_yields_and_is_logged_once(
+def test_rejected_batch_yields_and_is_logged_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(pacing, "SLICE_NS", 0)
-    refused = b"".join(message(number).replace(b"ORM^O01", b"") for number in range(1200))
+    invalid = b"".join(message(number).replace(b"ORM^O01", b"") for number in range(1200))
 
     async def work() -> None:
         async with source() as (store, connect):
             line, turns = connect(), count()
-            line.offer(framed(refused + message(0)))
+            line.offer(framed(invalid + message(0)))
             while not store.arrived:
                 next(turns)
                 await asyncio.sleep(0)
             assert next(turns) > 1200
-            assert not line.wire.sent  # no answer before the whole frame is on disk
+            assert not line.wire.sent  # no ACK before the whole frame is on disk
             store.is_running.set()
             await until(line.answers)
             assert line.answers(b"AR") == ids(1200)
 
     asyncio.run(work())
-    assert [one.message for one in caplog.records] == ["an HL7 message was refused"]
+    assert [record.message for record in caplog.records] == ["an HL7 message was rejected"]

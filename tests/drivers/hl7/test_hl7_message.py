@@ -1,4 +1,4 @@
-"""HL7 v2 text: delimiters, places, escape sequences, character sets, times; whatever the bytes."""
+"""HL7 v2 parsing: delimiters, field paths, escape sequences, character sets, times, arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ def at(path: str, data: bytes = NIST, each: str = "") -> Any:
         ("OBR-31[4]", ABSENT),
     ],
 )
-def test_places_in_a_message_of_nist(path: str, value: object) -> None:
+def test_field_paths_in_nist_message(path: str, value: object) -> None:
     assert at(path) == value
 
 
-def test_one_of_several_segments_with_a_name() -> None:
+def test_repeated_segments_are_selected_by_index() -> None:
     more = NIST + b"OBX|1|NM|||4.1\rZXX|a\rOBX|2|NM|||4.2\rZXX|b\r"
     assert [at(f"OBX[{number}]-5", more) for number in (1, 2, 3)] == ["4.1", "4.2", ABSENT]
     assert at("ZXX[2]-1", more) == "b"
@@ -80,9 +80,9 @@ def test_one_of_several_segments_with_a_name() -> None:
         (r"\X41\\X4243\\X0D0A\.", "ABC\n."),
         (r"one\X0D\two\X0d\\X0a\three\X0A\four", "one\ntwo\nthree\nfour"),
         (r"one\.br\two\.sp2\three\.sp\four", "one\ntwo\n\nthree\nfour"),
-        (r"\.in+4\\.ti-4\ 1.\.sk3\a\.ce\b\.fi\\.nf\c", " 1.   a\nbc"),  # where to print is left out
-        (r"\M2442\4A;z\C2842\x\C9999\y", "漢字x" + r"\C9999\y"),  # JIS X 0208, ASCII, and none that is known
-        (r"\Z1\F\Z2\x", r"\Z1\F\Z2\x"),  # the F is text between two sequences that only their sender knows
+        (r"\.in+4\\.ti-4\ 1.\.sk3\a\.ce\b\.fi\\.nf\c", " 1.   a\nbc"),  # layout commands are dropped
+        (r"\M2442\4A;z\C2842\x\C9999\y", "漢字x" + r"\C9999\y"),  # JIS X 0208, ASCII, and an unknown set
+        (r"\Z1\F\Z2\x", r"\Z1\F\Z2\x"),  # the F is text between two locally defined sequences
         (r"C:\temp\file", r"C:\temp\file"),  # not escaped by its sender: nothing is lost
         ("\\", "\\"),
     ],
@@ -92,9 +92,9 @@ def test_escape_sequences_of_chapter_2(text: str, meaning: str) -> None:
 
 
 def test_a_message_chooses_its_delimiters() -> None:
-    own = b"MSH#*%!$#LAB#\rPID###1*2$3%4#a!F!b!S!c\r"
-    assert parse(own).delimiters == Delimiters("#", "*", "%", "!", "$")
-    assert [at(path, own) for path in ("MSH-3", "PID-3.2.2", "PID-3[2]", "PID-4")] == [
+    data = b"MSH#*%!$#LAB#\rPID###1*2$3%4#a!F!b!S!c\r"
+    assert parse(data).delimiters == Delimiters("#", "*", "%", "!", "$")
+    assert [at(path, data) for path in ("MSH-3", "PID-3.2.2", "PID-3[2]", "PID-4")] == [
         "LAB",
         "3",
         "4",
@@ -108,17 +108,17 @@ def test_the_truncation_character_is_the_fifth_of_msh_2() -> None:
     assert at("NTE-3", f"MSH|^~\\&|LAB{cut}".encode()) == r"50\P" + "\\"
 
 
-def test_deleted_is_not_empty_and_both_survive_the_way_back() -> None:
+def test_null_and_empty_fields_round_trip_distinctly() -> None:
     message = KIND.write(["PID-3", "PID-4", "PID-5", "PID-6"])(["1", None, ABSENT, '""'])
     assert message == b'MSH|^~\\&\rPID|||1|""||\\X2222\\\r'
     assert [at(f"PID-{field}", message) for field in (3, 4, 5, 6)] == ["1", None, ABSENT, '""']
 
 
-def test_each_part_sees_the_segments_in_front_of_it() -> None:
+def test_each_part_sees_preceding_segments() -> None:
     message = b"MSH|^~\\&|L\rOBR|1|a\rOBX|1\rOBX|2\rOBR|2|b\rOBX|3\rNTE|1|late\r"
     parts = KIND.parts(message, "OBX")
-    found = [(KIND.select("OBX-1")(part), KIND.select("OBR-2")(part)) for part in parts]
-    assert found == [("1", "a"), ("2", "a"), ("3", "b")]
+    values = [(KIND.select("OBX-1")(part), KIND.select("OBR-2")(part)) for part in parts]
+    assert values == [("1", "a"), ("2", "a"), ("3", "b")]
     assert KIND.select("NTE-2")(parts[-1]) is ABSENT
 
 
@@ -142,11 +142,11 @@ def test_character_sets_are_those_of_msh_18() -> None:
     head = b"MSH|^~\\&" + b"|" * 16
     assert at("PID-5", head + b"8859/1\rPID|||||M\xfcller\r") == "Müller"
     assert at("PID-5", head + b"UNICODE UTF-8\rPID|||||M\xc3\xbcller\r") == "Müller"
-    with pytest.raises(ValueError, match="found other bytes in segment 2, expected ASCII"):
+    with pytest.raises(ValueError, match="found invalid bytes in segment 2, expected ASCII"):
         parse(b"MSH|^~\\&|\rPID|||||M\xfcller\r")
-    with pytest.raises(ValueError, match="found another character set at MSH-18, expected ASCII"):
+    with pytest.raises(ValueError, match="found an unsupported character set in MSH-18, expected ASCII"):
         parse(head + b"CNS 11643-1992\r")
-    with pytest.raises(ValueError, match="MSH-18: expected a character set that has all characters"):
+    with pytest.raises(ValueError, match="MSH-18: expected a character set that can encode all characters"):
         KIND.write(["PID-5"])(["Müller"])
 
 
@@ -155,24 +155,24 @@ def test_character_sets_are_those_of_msh_18() -> None:
     [
         (b"", "no MSH segment"),
         (b"PID|1|2|3", "no MSH segment"),
-        (b"MSH|^^\\&|", "no delimiters"),
-        (b"MSH|^~\\&|\rpid|1\r", "no name of a segment at the start of segment 2"),
+        (b"MSH|^^\\&|", "invalid delimiters"),
+        (b"MSH|^~\\&|\rpid|1\r", "no segment name at the start of segment 2"),
     ],
 )
-def test_what_is_no_message_is_refused_without_showing_it(data: bytes, said: str) -> None:
+def test_invalid_message_is_rejected_without_quoting_it(data: bytes, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         parse(data)
 
 
-def test_a_message_whose_segments_end_in_several_ways_is_read_and_sent_as_one() -> None:
-    whole = b"MSH|^~\\&|A|B||||||1|P|2.5\nPID|||4711\rNTE|1||one\nline\r\nOBR|1 \n"
-    part = KIND.look(whole)
-    assert [KIND.select(place)(part) for place in ("MSH-12", "PID-3", "NTE-3", "OBR-1")] == [
+def test_mixed_segment_terminators_are_normalised() -> None:
+    raw = b"MSH|^~\\&|A|B||||||1|P|2.5\nPID|||4711\rNTE|1||one\nline\r\nOBR|1 \n"
+    part = KIND.look(raw)
+    assert [KIND.select(path)(part) for path in ("MSH-12", "PID-3", "NTE-3", "OBR-1")] == [
         "2.5", "4711", "one\nline", "1",
     ]  # fmt: skip
-    assert as_sent(whole) == b"MSH|^~\\&|A|B||||||1|P|2.5\rPID|||4711\rNTE|1||one\nline\rOBR|1 \r"
-    named = with_character_set(whole, DEFAULT, "8859/1")
-    assert named == whole.replace(b"2.5\n", b"2.5||||||8859/1\n")
+    assert as_sent(raw) == b"MSH|^~\\&|A|B||||||1|P|2.5\rPID|||4711\rNTE|1||one\nline\rOBR|1 \r"
+    named = with_character_set(raw, DEFAULT, "8859/1")
+    assert named == raw.replace(b"2.5\n", b"2.5||||||8859/1\n")
 
 
 @pytest.mark.parametrize("end", [b"\r", b"\n", b"\r\n"])
@@ -189,7 +189,7 @@ def test_files_with_other_line_ends_are_read(end: bytes) -> None:
         ("20080815103001.1234+0000", "2008-08-15T10:30:01.1234+00:00"),
     ],
 )
-def test_times_are_as_exact_as_they_were_written(hl7: str, iso: str) -> None:
+def test_timestamps_keep_their_precision(hl7: str, iso: str) -> None:
     assert timestamps.to_iso(hl7) == iso
     assert timestamps.from_iso(iso) == hl7
 
@@ -197,7 +197,7 @@ def test_times_are_as_exact_as_they_were_written(hl7: str, iso: str) -> None:
 @pytest.mark.parametrize(
     "text", ["", "20081", "20081301", "2008081525", "today", "2008-08-15", "20260231", "00000101"]
 )
-def test_what_is_no_time_is_refused(text: str) -> None:
+def test_invalid_timestamp_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="expected a time"):
         timestamps.to_iso(text)
 
@@ -206,7 +206,7 @@ TEXTS = st.text(st.characters(codec="utf-8"), min_size=1, max_size=30)
 
 
 @given(TEXTS)
-def test_a_text_escaped_means_itself_and_divides_nothing(text: str) -> None:
+def test_escaped_text_round_trips_and_has_no_delimiters(text: str) -> None:
     written = escape(text)
     assert unescape(written, DEFAULT, "utf-8") == re.sub("\r\n?", "\n", text)
     assert not set(written) & set("|^&~\r\n")
@@ -224,7 +224,7 @@ PATHS = st.tuples(
 @given(
     st.dictionaries(PATHS, st.none() | TEXTS.filter(lambda text: text[-1:] != " "), min_size=1, max_size=8)
 )
-def test_what_is_written_at_a_place_is_read_there(values: dict[str, str | None]) -> None:
+def test_written_fields_are_read_back(values: dict[str, str | None]) -> None:
     message = KIND.write(["MSH-18", *values])(["UNICODE UTF-8", *values.values()])
     (part,) = KIND.parts(message, "")
     expected = {path: value and re.sub("\r\n?", "\n", value) for path, value in values.items()}
@@ -232,12 +232,12 @@ def test_what_is_written_at_a_place_is_read_there(values: dict[str, str | None])
 
 
 @given(st.binary(max_size=60), st.booleans())
-def test_any_bytes_are_a_message_or_refused(data: bytes, has_head: bool) -> None:
-    whole = b"MSH|^~\\&|" + data if has_head else data
+def test_any_bytes_are_parsed_or_rejected(data: bytes, has_head: bool) -> None:
+    raw = b"MSH|^~\\&|" + data if has_head else data
     try:
-        (part,) = KIND.parts(whole, "")
+        (part,) = KIND.parts(raw, "")
     except ValueError:
         return
     for path in ("MSH-3", "MSH-18", "PID-5.1"):
-        found = KIND.select(path)(part)
-        assert found in {None, ABSENT} or isinstance(found, str)
+        value = KIND.select(path)(part)
+        assert value in {None, ABSENT} or isinstance(value, str)

@@ -1,4 +1,4 @@
-"""When the sender of a message gets its answer: once the message is on disk, and in the order of messages."""
+"""Messages are acknowledged in order, once they are on disk."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Then = Callable[[StorageError | None], None]
 
 
 class Disk:
-    """An intake that is told when a message is on disk."""
+    """A fake intake; the test decides when each message is on disk."""
 
     def __init__(self) -> None:
         self.short: asyncio.Queue[tuple[bytes, Then]] = asyncio.Queue()
@@ -50,47 +50,47 @@ def framed(*numbers: int) -> bytes:
     return b"".join(b"\x0b" + message(number) + b"\x1c\r" for number in numbers)
 
 
-def test_a_message_is_answered_once_it_is_on_disk_and_the_next_one_waits() -> None:
+def test_message_is_acknowledged_once_on_disk_and_the_next_waits() -> None:
     async def work() -> None:
         disk = Disk()
         async with connected(disk) as (reader, writer):
             writer.write(framed(1, 2))
-            stored, then = await disk.short.get()
+            stored, on_stored = await disk.short.get()
             assert stored == message(1)
-            answer = asyncio.create_task(reader.readuntil(b"\x1c\r"))
+            ack = asyncio.create_task(reader.readuntil(b"\x1c\r"))
             assert disk.short.empty()
-            assert not answer.done()
-            then(None)
-            assert b"MSA|AA" in await answer
+            assert not ack.done()
+            on_stored(None)
+            assert b"MSA|AA" in await ack
             assert (await disk.short.get())[0] == message(2)
 
     asyncio.run(work())
 
 
-def test_a_message_that_the_disk_refused_is_tried_again() -> None:
+def test_message_is_retried_after_storage_error() -> None:
     async def work() -> None:
         disk = Disk()
         async with connected(disk) as (reader, writer):
             writer.write(framed(1))
-            _, then = await disk.short.get()
-            then(StorageError("no room"))
+            _, on_stored = await disk.short.get()
+            on_stored(StorageError("no room"))
             assert b"MSA|AA" in await reader.readuntil(b"\x1c\r")
             assert disk.long == [message(1)]
 
     asyncio.run(work())
 
 
-def test_a_sender_that_has_closed_its_side_still_gets_its_answers() -> None:
+def test_half_closed_sender_still_gets_acks() -> None:
     async def work() -> None:
         disk = Disk()
         async with connected(disk) as (reader, writer):
             writer.write(framed(1, 2))
-            writer.write_eof()  # as `nc -N` does it
-            _, then = await disk.short.get()
+            writer.write_eof()  # like `nc -N`
+            _, on_stored = await disk.short.get()
             _, other = await asyncio.open_connection(*writer.get_extra_info("peername"))
             other.write(framed(3))
-            await disk.short.get()  # by now the end of the first connection has come, too
-            then(None)
+            await disk.short.get()  # by now the EOF of the first connection has arrived too
+            on_stored(None)
             (await disk.short.get())[1](None)
             other.close()
             assert (await reader.read()).count(b"MSA|AA") == 2

@@ -1,4 +1,4 @@
-"""Reused control ids, and receivers that close the connection without an answer."""
+"""Reused control ids, and receivers that close the connection without acknowledging."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def long_silence(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(("mode", "application"), [("commit", "AL"), ("auto", "NE"), ("original", "")])
-def test_an_answer_does_not_settle_the_next_message_with_its_id(mode: str, application: str) -> None:
+def test_ack_does_not_apply_to_next_message_with_same_id(mode: str, application: str) -> None:
     committed: set[Caller] = set()
 
     async def answers_late(caller: Caller, data: bytes) -> None:
@@ -29,28 +29,31 @@ def test_an_answer_does_not_settle_the_next_message_with_its_id(mode: str, appli
         caller.answer(data, "CE" if b"BAD" in data else "CA")
 
     async def work() -> list[str | None]:
-        async with receiving(answers_late) as lab, destination(lab.port, ack_mode=mode, timeout="1h") as one:
+        async with (
+            receiving(answers_late) as lab,
+            destination(lab.port, ack_mode=mode, timeout="1h") as sender,
+        ):
             sent = [message(1, accept="AL", application=application, rest=rest) for rest in ("", "BAD")]
-            return [await one.send(outgoing(data, number)) for number, data in enumerate(sent, 1)]
+            return [await sender.send(outgoing(data, number)) for number, data in enumerate(sent, 1)]
 
-    assert asyncio.run(work()) == [None, "the receiver answered CE"]
+    assert asyncio.run(work()) == [None, "the receiver responded with CE"]
 
 
-def test_a_constant_id_keeps_the_connection_if_each_answer_is_final() -> None:
+def test_constant_id_keeps_the_connection_if_each_ack_is_final() -> None:
     async def accepts(caller: Caller, data: bytes) -> None:
         caller.answer(data)
 
     async def work() -> None:
-        async with receiving(accepts) as lab, destination(lab.port, timeout="1h") as one:
+        async with receiving(accepts) as lab, destination(lab.port, timeout="1h") as sender:
             for number in (1, 2, 3):
-                assert await one.send(outgoing(message(1), number)) is None
+                assert await sender.send(outgoing(message(1), number)) is None
             assert lab.connections == 1
 
     asyncio.run(work())
 
 
 @pytest.mark.parametrize("application", ["NE", "ER"])
-def test_a_silent_receiver_that_closes_gets_each_message_once(
+def test_receiver_that_closes_without_ack_gets_each_message_once(
     application: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("drivers.hl7.connection.ADMISSION_S", 0.001)
@@ -60,10 +63,10 @@ def test_a_silent_receiver_that_closes_gets_each_message_once(
         caller.writer.close()
 
     async def work() -> None:
-        async with receiving(closes) as lab, destination(lab.port, timeout="1h") as one:
+        async with receiving(closes) as lab, destination(lab.port, timeout="1h") as sender:
             for data in sent:
                 with suppress(ConfirmationFollows):
-                    assert await one.send(outgoing(data)) is None
+                    assert await sender.send(outgoing(data)) is None
             assert lab.messages == sent
 
     asyncio.run(work())
@@ -76,14 +79,14 @@ def test_a_peer_that_closes_without_reading_has_not_received_the_message(
 
     async def work() -> None:
         server = await asyncio.start_server(lambda _reader, writer: writer.close(), "127.0.0.1", 0)
-        async with server, destination(server.sockets[0].getsockname()[1]) as one:
+        async with server, destination(server.sockets[0].getsockname()[1]) as sender:
             with pytest.raises(LinkError):
-                await one.send(outgoing(message(1, accept="NE", application="NE")))
+                await sender.send(outgoing(message(1, accept="NE", application="NE")))
 
     asyncio.run(work())
 
 
-def test_the_answer_to_a_skipped_message_does_not_settle_the_next_with_its_id() -> None:
+def test_ack_for_skipped_message_does_not_apply_to_next_with_same_id() -> None:
     async def work() -> None:
         unanswered: asyncio.Future[Caller] = asyncio.get_running_loop().create_future()
 
@@ -93,11 +96,11 @@ def test_the_answer_to_a_skipped_message_does_not_settle_the_next_with_its_id() 
             else:
                 caller.answer(data, "AA" if caller is unanswered.result() else "AE")
 
-        async with receiving(answers_late) as lab, destination(lab.port, timeout="1h") as one:
-            skipped = asyncio.create_task(one.send(outgoing(message(1), 1)))
+        async with receiving(answers_late) as lab, destination(lab.port, timeout="1h") as sender:
+            skipped = asyncio.create_task(sender.send(outgoing(message(1), 1)))
             await unanswered
             skipped.cancel()
             await asyncio.gather(skipped, return_exceptions=True)
-            assert await one.send(outgoing(message(1), 2)) == "the receiver answered AE"
+            assert await sender.send(outgoing(message(1), 2)) == "the receiver responded with AE"
 
     asyncio.run(work())

@@ -17,24 +17,24 @@ ORDER = message(1, accept="AL", application="AL")
 AA = b"MSH|^~\\&|LAB||GW||20260101||ACK|X1|P|2.5\rMSA|AA|C1\r"
 
 
-async def opened(one: Hl7Destination, data: bytes, number: int) -> asyncio.Future[str | None]:
+async def opened(sender: Hl7Destination, data: bytes, number: int) -> asyncio.Future[str | None]:
     with pytest.raises(ConfirmationFollows) as later:
         async with asyncio.timeout(patience(10)):
-            await one.send(outgoing(data, number))
+            await sender.send(outgoing(data, number))
     return asyncio.ensure_future(later.value.answer)
 
 
 def test_an_unwritten_message_matches_no_acknowledgement() -> None:
     async def work() -> None:
-        async with destination(free_port()) as one:
+        async with destination(free_port()) as sender:
             with pytest.raises(LinkError):
-                await one.send(outgoing(ORDER))
-            assert one.match_acknowledgement(AA, sender="127.0.0.1") is None
+                await sender.send(outgoing(ORDER))
+            assert sender.match_acknowledgement(AA, sender="127.0.0.1") is None
 
     asyncio.run(work())
 
 
-def test_a_late_aa_at_a_source_counts_for_the_earlier_message_of_a_named_host() -> None:
+def test_late_aa_at_source_applies_to_earlier_message_to_named_host() -> None:
     async def work() -> None:
         second: asyncio.Future[Caller] = asyncio.get_running_loop().create_future()
 
@@ -46,22 +46,22 @@ def test_a_late_aa_at_a_source_counts_for_the_earlier_message_of_a_named_host() 
 
         async with (
             receiving(commits_first) as lab,
-            destination(0, host=f"localhost:{lab.port}", ack_mode="commit", timeout="1h") as one,
+            destination(0, host=f"localhost:{lab.port}", ack_mode="commit", timeout="1h") as sender,
         ):
-            assert await one.send(outgoing(ORDER, 1)) is None
-            sending = asyncio.create_task(one.send(outgoing(ORDER, 2)))
+            assert await sender.send(outgoing(ORDER, 1)) is None
+            sending = asyncio.create_task(sender.send(outgoing(ORDER, 2)))
             caller = await second
-            match = one.match_acknowledgement(AA, sender="127.0.0.1")
+            match = sender.match_acknowledgement(AA, sender="127.0.0.1")
             assert match is not None
             assert match.is_same_host
             match.apply()
             caller.answer(ORDER, "CE")
-            assert await sending == "the receiver answered CE"
+            assert await sending == "the receiver responded with CE"
 
     asyncio.run(work())
 
 
-def test_a_constant_id_does_not_stall_after_ca_and_no_refusal_is_lost() -> None:
+def test_constant_id_does_not_stall_after_ca_or_lose_rejections() -> None:
     data = message(1, accept="AL", application="ER")
     callers: list[Caller] = []
 
@@ -70,10 +70,10 @@ def test_a_constant_id_does_not_stall_after_ca_and_no_refusal_is_lost() -> None:
         caller.answer(data, "CE" if b"BAD" in data else "CA")
 
     async def work() -> None:
-        async with receiving(commits) as lab, destination(lab.port, timeout="1h") as one:
-            results = [await opened(one, data, number) for number in (1, 2)]
-            assert await one.send(outgoing(data + b"BAD", 3)) == "the receiver answered CE"
-            results.append(await opened(one, data, 4))
+        async with receiving(commits) as lab, destination(lab.port, timeout="1h") as sender:
+            results = [await opened(sender, data, number) for number in (1, 2)]
+            assert await sender.send(outgoing(data + b"BAD", 3)) == "the receiver responded with CE"
+            results.append(await opened(sender, data, 4))
             assert not any(result.done() for result in results)
             callers[0].answer(data, "AE")
             assert all("same control id" in str(reason) for reason in await asyncio.gather(*results))

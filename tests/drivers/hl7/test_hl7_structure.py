@@ -1,4 +1,4 @@
-"""`gateway hl7 structure`: what messages lack, as warnings of the package hl7apy."""
+"""`gateway hl7 structure` warns of missing segments and fields, using hl7apy."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ def said(folder: Path, text: str) -> list[str]:
 
 
 @pytest.mark.interop
-def test_what_is_missing_is_a_warning_and_what_is_not_understood_is_said(tmp_path: Path) -> None:
+def test_missing_parts_and_unparsable_messages_are_reported(tmp_path: Path) -> None:
     assert said(tmp_path, WHOLE) == ["nothing is missing"]
     assert said(tmp_path, WHOLE.replace("EVN||20260101\n", "").replace("PV1|1|I", "PV1|1")) == [
         "EVN is missing (warning)",
         "PV1-2 is missing (warning)",
     ]
     assert said(tmp_path, WHOLE.replace("|2.5\n", "|9.9\n")) == [
-        "its structure cannot be checked: hl7apy does not understand it"
+        "cannot check the structure: hl7apy cannot parse the message"
     ]
 
 
-def test_a_file_without_messages_is_refused(tmp_path: Path) -> None:
+def test_file_without_messages_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "empty").write_bytes(b"PID|1")
-    refused = CliRunner().invoke(cli, ["hl7", "structure", str(tmp_path / "empty")])
-    assert "found no HL7 message, expected MSH" in str(refused.exception)
+    result = CliRunner().invoke(cli, ["hl7", "structure", str(tmp_path / "empty")])
+    assert "found no HL7 message, expected one that starts with MSH" in str(result.exception)

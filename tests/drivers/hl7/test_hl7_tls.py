@@ -1,4 +1,4 @@
-"""MLLP with certificates of both ends: between us and the package `hl7`, and with Python's own TLS."""
+"""MLLP over mutual TLS, against the `hl7` package and Python's ssl module."""
 
 from __future__ import annotations
 
@@ -31,26 +31,26 @@ def keys(authority: Authority, name: str) -> dict[str, str]:
 
 def context(files: dict[str, str], *, is_server: bool) -> ssl.SSLContext:
     purpose = ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH
-    made = ssl.create_default_context(purpose, cafile=files["ca"])
-    made.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    made.verify_mode = ssl.CERT_REQUIRED
-    made.load_cert_chain(files["cert"], files["key_file"])
-    return made
+    tls = ssl.create_default_context(purpose, cafile=files["ca"])
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    tls.verify_mode = ssl.CERT_REQUIRED
+    tls.load_cert_chain(files["cert"], files["key_file"])
+    return tls
 
 
 @pytest.mark.interop
-def test_a_receiver_of_others_sees_our_certificate(tmp_path: Path) -> None:
+def test_third_party_receiver_sees_client_certificate(tmp_path: Path) -> None:
     require("hl7")
     authority = Authority(tmp_path, "clinic")
 
     async def work() -> None:
         from hl7.mllp import start_hl7_server
 
-        found: list[str] = []
+        subjects: list[str] = []
 
         async def serve(reader, writer) -> None:
             names = writer.get_extra_info("peercert")["subject"]
-            found.append(str(names))
+            subjects.append(str(names))
             writer.writemessage((await reader.readmessage()).create_ack())
             await writer.drain()
 
@@ -61,14 +61,14 @@ def test_a_receiver_of_others_sees_our_certificate(tmp_path: Path) -> None:
         async with server:
             async with destination(
                 port, **{**keys(authority, "gateway"), "host": f"localhost:{port}"}
-            ) as one:
-                assert await one.send(outgoing(message(1))) is None
-            stranger = Authority(tmp_path / "other", "somebody")
-            async with destination(port, **{**keys(stranger, "x"), "host": f"localhost:{port}"}) as one:
+            ) as sender:
+                assert await sender.send(outgoing(message(1))) is None
+            untrusted = Authority(tmp_path / "other", "somebody")
+            async with destination(port, **{**keys(untrusted, "x"), "host": f"localhost:{port}"}) as sender:
                 with pytest.raises(LinkError, match="certificate"):
-                    await one.send(outgoing(message(2)))
-        assert len(found) == 1
-        assert "gateway" in found[0]
+                    await sender.send(outgoing(message(2)))
+        assert len(subjects) == 1
+        assert "gateway" in subjects[0]
 
     (tmp_path / "other").mkdir()
     asyncio.run(work())
@@ -84,7 +84,7 @@ async def ask_without_certificate(port: int, authority: Authority) -> None:
         writer.close()
 
 
-def test_only_senders_with_a_certificate_get_in(tmp_path: Path) -> None:
+def test_senders_need_a_client_certificate(tmp_path: Path) -> None:
     authority, intake, port = Authority(tmp_path, "clinic"), Intake(), free_port()
     model = {"driver": "hl7", "listen": f"127.0.0.1:{port}", **keys(authority, "gateway")}
 
@@ -92,8 +92,8 @@ def test_only_senders_with_a_certificate_get_in(tmp_path: Path) -> None:
         source = Hl7Receiver(Hl7Source.model_validate(model))
         running = asyncio.create_task(source.run(intake))
         await asyncio.sleep(0.2)
-        known = context(keys(authority, "his"), is_server=False)
-        reader, writer = await asyncio.open_connection("localhost", port, ssl=known)
+        client_tls = context(keys(authority, "his"), is_server=False)
+        reader, writer = await asyncio.open_connection("localhost", port, ssl=client_tls)
         writer.write(b"\x0b" + message(1) + b"\x1c\r")
         assert b"MSA|AA" in await reader.readuntil(b"\x1c\r")
         writer.close()

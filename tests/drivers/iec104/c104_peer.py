@@ -1,6 +1,7 @@
-"""c104 as a process of its own: `server PORT` or `client PORT [T3]`. A line on stdin is an order, each line
-on stdout is JSON. Never imported: c104 wraps a GPL library, and stays out of every other process. Annotations
-are real ones here, for c104 compares them.
+"""Run c104 as a subprocess: `server PORT` or `client PORT [T3]`.
+
+Each line on stdin is a command and each line on stdout is JSON. Never import this module: c104 wraps a GPL
+library and must stay out of other processes. Annotations are not postponed here, because c104 compares them.
 """
 
 import datetime
@@ -22,14 +23,14 @@ PATIENCE_S = 4.0
 _LOCK = threading.Lock()
 
 
-def tell(**what: Any) -> None:
+def tell(**fields: Any) -> None:
     with _LOCK:
-        sys.stdout.write(json.dumps(what) + "\n")
+        sys.stdout.write(json.dumps(fields) + "\n")
         sys.stdout.flush()
 
 
 def plain(value: Any) -> Any:
-    """A value of c104 as JSON has it."""
+    """Convert a c104 value to a JSON value."""
     if value is None or isinstance(value, bool | int | float | str):
         return value
     if isinstance(value, c104.Byte32):
@@ -40,41 +41,41 @@ def plain(value: Any) -> Any:
 
 
 def told(info: Any) -> dict[str, Any]:
-    """The parts of an information that its class has."""
-    found: dict[str, Any] = {}
+    """Return the attributes of a c104 information object."""
+    attributes: dict[str, Any] = {}
     for name in dir(info):
         if name.startswith("_") or name in {"is_readonly", "processed_at", "value"}:
             continue
         value = getattr(info, name)
-        found[name] = value.isoformat()[:23] if isinstance(value, datetime.datetime) else plain(value)
-    return found
+        attributes[name] = value.isoformat()[:23] if isinstance(value, datetime.datetime) else plain(value)
+    return attributes
 
 
 QUALITY = c104.Quality.Invalid | c104.Quality.Substituted
 
 
-def informations(when: datetime.datetime | None, quality: Any = QUALITY) -> dict[str, Any]:
-    """One of every kind, with a quality that is not good unless asked for."""
+def informations(timestamp: datetime.datetime | None, quality: Any = QUALITY) -> dict[str, Any]:
+    """Return one information object of each kind, with bad quality by default."""
     counted = c104.BinaryCounterQuality
     is_bad = quality == QUALITY
     return {
-        "SP": c104.SingleInfo(True, quality, when),
-        "DP": c104.DoubleInfo(c104.Double.ON, quality, when),
-        "ST": c104.StepInfo(c104.Int7(-5), True, quality, when),
-        "BO": c104.BinaryInfo(c104.Byte32(0xDEADBEEF), quality, when),
-        "ME_A": c104.NormalizedInfo(c104.NormalizedFloat(-0.25), quality, when),
-        "ME_B": c104.ScaledInfo(c104.Int16(-1234), quality, when),
-        "ME_C": c104.ShortInfo(3.5, quality, when),
+        "SP": c104.SingleInfo(True, quality, timestamp),
+        "DP": c104.DoubleInfo(c104.Double.ON, quality, timestamp),
+        "ST": c104.StepInfo(c104.Int7(-5), True, quality, timestamp),
+        "BO": c104.BinaryInfo(c104.Byte32(0xDEADBEEF), quality, timestamp),
+        "ME_A": c104.NormalizedInfo(c104.NormalizedFloat(-0.25), quality, timestamp),
+        "ME_B": c104.ScaledInfo(c104.Int16(-1234), quality, timestamp),
+        "ME_C": c104.ShortInfo(3.5, quality, timestamp),
         "IT": c104.BinaryCounterInfo(
-            -77, c104.UInt5(9), counted.Carry | counted.Invalid if is_bad else counted.Carry, when
+            -77, c104.UInt5(9), counted.Carry | counted.Invalid if is_bad else counted.Carry, timestamp
         ),
-        "EP_D": c104.ProtectionEventInfo(c104.EventState.ON, c104.UInt16(321), quality, when),
+        "EP_D": c104.ProtectionEventInfo(c104.EventState.ON, c104.UInt16(321), quality, timestamp),
         "EP_E": c104.ProtectionStartInfo(
-            c104.StartEvents.General | c104.StartEvents.PhaseL2, c104.UInt16(322), quality, when
+            c104.StartEvents.General | c104.StartEvents.PhaseL2, c104.UInt16(322), quality, timestamp
         ),
-        "EP_F": c104.ProtectionCircuitInfo(c104.OutputCircuits.PhaseL3, c104.UInt16(323), quality, when),
+        "EP_F": c104.ProtectionCircuitInfo(c104.OutputCircuits.PhaseL3, c104.UInt16(323), quality, timestamp),
         "PS": c104.StatusAndChanged(
-            c104.PackedSingle.I0 | c104.PackedSingle.I15, c104.PackedSingle.I3, quality, when
+            c104.PackedSingle.I0 | c104.PackedSingle.I15, c104.PackedSingle.I3, quality, timestamp
         ),
     }
 
@@ -109,15 +110,15 @@ def on_clock_sync(server: c104.Server, ip: str, date_time: datetime.datetime) ->
 
 
 def security(ca: str, cert: str, key: str) -> Any:
-    """TLS: the other end must show a certificate of the same authority."""
-    found = c104.TransportSecurity(validate=True, only_known=False)
-    found.set_ca_certificate(cert=ca)
-    found.set_certificate(cert=cert, key=key)
-    return found
+    """Return TLS settings that require a peer certificate from the same CA."""
+    tls = c104.TransportSecurity(validate=True, only_known=False)
+    tls.set_ca_certificate(cert=ca)
+    tls.set_certificate(cert=cert, key=key)
+    return tls
 
 
 def serve(port: int, *files: str) -> None:
-    """`files`: with TLS, its authority, certificate and key."""
+    """Run a server. For TLS, `files` are the CA, certificate and key."""
     tls = {"transport_security": security(*files)} if files else {}
     server = c104.Server(ip="127.0.0.1", port=port, tick_rate_ms=50, **tls)
     server.on_clock_sync(callable=on_clock_sync)
@@ -131,8 +132,8 @@ def serve(port: int, *files: str) -> None:
         kind_of = getattr(c104.Type, name)
         point = station.add_point(io_address=2000 + int(kind_of.value), type=kind_of)
         point.on_receive(callable=on_command)
-    refused = station.add_point(io_address=2999, type=c104.Type.C_SC_NA_1)
-    refused.on_receive(callable=on_command)
+    failing = station.add_point(io_address=2999, type=c104.Type.C_SC_NA_1)
+    failing.on_receive(callable=on_command)
     careful = station.add_point(
         io_address=2998, type=c104.Type.C_DC_NA_1, command_mode=c104.CommandMode.SELECT_AND_EXECUTE
     )
@@ -171,7 +172,7 @@ def on_new_point(client: c104.Client, station: c104.Station, io_address: int, po
 
 
 def hold_confirmation(connection: c104.Connection, data: bytes) -> None:
-    """c104 misses one that comes back before it waits for it: so it is held while the main thread runs."""
+    """Delay a confirmation while the main thread runs: c104 misses one that arrives before it waits."""
     if len(data) > 8 and data[8] & 0x3F == 7:
         state = Path(f"/proc/self/task/{os.getpid()}/stat")
         time.sleep(0.002)
@@ -180,33 +181,36 @@ def hold_confirmation(connection: c104.Connection, data: bytes) -> None:
 
 
 def went_well(order: Callable[[], bool]) -> bool:
-    """Where c104 has missed the answer all the same, it asks again."""
-    began = time.monotonic()
-    return order() or (time.monotonic() - began >= PATIENCE_S and order())
+    """Run a command, and retry once if c104 still missed the response."""
+    started = time.monotonic()
+    return order() or (time.monotonic() - started >= PATIENCE_S and order())
 
 
 def ask(port: int, t3_s: str = "60") -> None:
-    """`t3_s`: seconds between test frames. c104 ends a connection on which three of them have no answer."""
+    """Run a client.
+
+    `t3_s` is the seconds between test frames; c104 disconnects after three unconfirmed ones.
+    """
     client = c104.Client(tick_rate_ms=50, command_timeout_ms=round(PATIENCE_S * 1000))
     client.on_new_point(callable=on_new_point)
     connection = client.add_connection(ip="127.0.0.1", port=port, init=c104.Init.NONE)
     connection.protocol_parameters.keep_alive_interval = int(t3_s)
     connection.on_receive_raw(callable=hold_confirmation)
     station = connection.add_station(common_address=STATION)
-    when = WHEN
+    timestamp = WHEN
     orders = {
         "C_SC_NA_1": c104.SingleCmd(True, c104.Qoc.SHORT_PULSE), "C_DC_NA_1": c104.DoubleCmd(c104.Double.ON),
         "C_RC_NA_1": c104.StepCmd(c104.Step.HIGHER, c104.Qoc.LONG_PULSE),
         "C_SE_NA_1": c104.NormalizedCmd(c104.NormalizedFloat(0.5), c104.UInt7(3)),
         "C_SE_NB_1": c104.ScaledCmd(c104.Int16(-99)), "C_SE_NC_1": c104.ShortCmd(2.25),
         "C_BO_NA_1": c104.BinaryCmd(c104.Byte32(0x12345678)),
-        "C_SC_TA_1": c104.SingleCmd(False, c104.Qoc.PERSISTENT, when),
-        "C_DC_TA_1": c104.DoubleCmd(c104.Double.OFF, c104.Qoc.NONE, when),
-        "C_RC_TA_1": c104.StepCmd(c104.Step.LOWER, c104.Qoc.NONE, when),
-        "C_SE_TA_1": c104.NormalizedCmd(c104.NormalizedFloat(-0.5), c104.UInt7(0), when),
-        "C_SE_TB_1": c104.ScaledCmd(c104.Int16(99), c104.UInt7(0), when),
-        "C_SE_TC_1": c104.ShortCmd(-2.25, c104.UInt7(0), when),
-        "C_BO_TA_1": c104.BinaryCmd(c104.Byte32(0x12345678), when),
+        "C_SC_TA_1": c104.SingleCmd(False, c104.Qoc.PERSISTENT, timestamp),
+        "C_DC_TA_1": c104.DoubleCmd(c104.Double.OFF, c104.Qoc.NONE, timestamp),
+        "C_RC_TA_1": c104.StepCmd(c104.Step.LOWER, c104.Qoc.NONE, timestamp),
+        "C_SE_TA_1": c104.NormalizedCmd(c104.NormalizedFloat(-0.5), c104.UInt7(0), timestamp),
+        "C_SE_TB_1": c104.ScaledCmd(c104.Int16(99), c104.UInt7(0), timestamp),
+        "C_SE_TC_1": c104.ShortCmd(-2.25, c104.UInt7(0), timestamp),
+        "C_BO_TA_1": c104.BinaryCmd(c104.Byte32(0x12345678), timestamp),
     }  # fmt: skip
     points = {}
     for name, info in orders.items():

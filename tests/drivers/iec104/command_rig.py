@@ -32,10 +32,10 @@ async def started(rig: Rig) -> None:
     await until(lambda: not rig.driver.offline_reason("rtu"))
 
 
-def with_answers(answers: Callable[[Asdu], list[Asdu]]) -> Callable[[], Station]:
+def with_answers(respond: Callable[[Asdu], list[Asdu]]) -> Callable[[], Station]:
     def make() -> Station:
         station = Station()
-        station.answers = answers
+        station.answers = respond
         return station
 
     return make

@@ -1,7 +1,7 @@
-"""The whole gateway as a controlled station in virtual time, and controlling stations that connect to it.
+"""The full gateway as a controlled station in virtual time, and controlling stations that connect to it.
 
-Southwards is a Modbus plant that counts its reads; nothing is between the gateway's own runtime, journal and
-gatekeeper and the control centre but a link in memory, which delays, holds and cuts.
+The data source is a Modbus plant that counts its reads. The real runtime, journal and gatekeeper are
+connected to the control centre by an in-memory link that can be delayed, stalled and cut.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ expose:
 
 
 class ControlledSite(VirtualSite):
-    """With a server link `scada`; `server` and `exposed` are what users write of it."""
+    """A site with the server link `scada`; `server` and `exposed` are its YAML configuration."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class ControlledSite(VirtualSite):
         scan: str = "1s",
         unsynchronised: str = "mark",
     ) -> None:
-        """`link`: the server link, of another protocol than this one's."""
+        """Create the site. `link` replaces the server link, for other protocols."""
         super().__init__(folder, units=1, scan=scan, unsynchronised=unsynchronised)
         path = self.config / "gateway.yaml"
         text = path.read_text().replace("\nscan:", f"\n  scada: {{{link or SERVER}{server}}}\nscan:", 1)
@@ -72,25 +72,25 @@ class ControlledSite(VirtualSite):
 
     @property
     def server(self) -> Iec104Server:
-        """As it runs."""
-        found = server_of(self.gateway, "scada")
-        assert isinstance(found, Iec104Server)
-        return found
+        """The running server."""
+        running = server_of(self.gateway, "scada")
+        assert isinstance(running, Iec104Server)
+        return running
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[Gateway]:
-        """The gateway, listening to nobody: masters are let in by hand."""
+        """Run the gateway without a listening socket; masters are connected directly."""
 
         async def serve(listener: Listener) -> None:
             listener.bound = ("10.0.0.1", 2404)
             try:
                 await asyncio.get_running_loop().create_future()
             finally:
-                await asyncio.gather(*(one.close() for one in list(listener.connections)))
+                await asyncio.gather(*(client.close() for client in list(listener.connections)))
 
         with patch.object(Listener, "serve", serve):
             async with self.running() as gateway:
-                async with asyncio.timeout(patience(10)):  # it runs, or its task has failed
+                async with asyncio.timeout(patience(10)):  # expires if the server task has failed
                     await until(lambda: getattr(server_of(gateway, "scada"), "is_up", False))
                 yield gateway
 
@@ -99,7 +99,7 @@ SERVER: Final = "driver: iec104, role: server, listen: 10.0.0.1"
 
 
 class Master:
-    """A controlling station. Everything it is told is in `told`, in order."""
+    """A controlling station that records received ASDUs in `told`, in order."""
 
     def __init__(
         self, site: ControlledSite, host: str = "10.0.0.5", *, settings: Settings | None = None
@@ -109,19 +109,20 @@ class Master:
         self.session = Session(Role.CONTROLLING, settings or Settings())
         self.told: list[Asdu] = []
         self.events: list[Event] = []
-        self.octets = b""  # all that came
+        self.octets = b""  # all bytes received
         self.delay_s: Callable[[], float] = lambda: 0.001
         self.wire: Wire | None = None
-        self.is_held = False  # nothing comes through any more
-        self.acknowledged = 0  # of `told`: what the gateway surely knows to be here
+        self.is_held = False  # if set, traffic is dropped in both directions
+        self.acknowledged = 0  # number of ASDUs in `told` whose acknowledgement reached the gateway
         self._arrives_s = 0.0
         self._first = 0
 
     def connect(self) -> bool:
-        """Open a connection; False where the gateway refuses it."""
+        """Open a connection; return False if the gateway rejects it."""
         listener = self.site.server.listener
         connection = listener._admit((self.host, 40_000))
-        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]  # asked for its TLS only
+        # asked for its TLS only
+        pump = None if connection is None else listener._enter(connection, _NoTls())  # type: ignore[arg-type]
         if pump is None:
             return False
         self.is_held = False
@@ -132,20 +133,20 @@ class Master:
         return True
 
     async def start(self) -> None:
-        """Connect and STARTDT, confirmed."""
+        """Connect, send STARTDT and wait for its confirmation."""
         assert self.connect()
         self.session.start()
         self.flush()
         await self.until(lambda: self.session.state is State.STARTED)
 
     async def start_again(self) -> None:
-        """As `start`, where it still is."""
+        """Reconnect and start if the connection was closed."""
         if self.is_cut:
             self.events += self.session.lost(now_ns())
             await self.start()
 
     async def until(self, is_so: Callable[[], object], *, within_s: float = 60.0) -> None:
-        """Wait, and keep the session's timers."""
+        """Wait for a condition while running the session's timers."""
         give_up_ns = now_ns() + int(within_s * 1e9)
         while not is_so():
             assert now_ns() < give_up_ns, f"not within {within_s:g} s"
@@ -162,67 +163,68 @@ class Master:
             self.flush()
 
     def cut(self) -> None:
-        """The link breaks."""
+        """Break the connection."""
         wire, self.wire = self.wire, None
         self.events += self.session.lost(now_ns())
         if wire is not None and wire.is_open:
             wire.reset()
 
     def send(self, asdu: Asdu) -> None:
-        """Ask or command."""
+        """Send a request or command."""
         self.session.send(asdu, token=asdu)
         self.flush()
 
     def ask(self, type_id: int, *columns: Any, address: int = 0, **more: Any) -> None:
-        """An ASDU of one object, by default an activation for our station."""
+        """Send an ASDU with one object, by default an activation for the test station."""
         cause, station = more.pop("cause", Cause.ACTIVATION), more.pop("station", STATION)
-        self.send(Asdu(type_id, cause, station, (address,), tuple((one,) for one in columns), **more))
+        self.send(Asdu(type_id, cause, station, (address,), tuple((element,) for element in columns), **more))
 
     def interrogate(self, qualifier: int = 20, **more: Any) -> None:
-        """C_IC_NA_1."""
+        """Send C_IC_NA_1."""
         self.ask(TypeId.C_IC_NA_1, qualifier, **more)
 
     def interrogate_counters(self, **more: Any) -> None:
-        """C_CI_NA_1."""
+        """Send C_CI_NA_1."""
         self.ask(TypeId.C_CI_NA_1, counter_interrogation(**more))
 
     def switch(
         self, address: int, state: int, *, select: bool = False, double: bool = False, **more: Any
     ) -> None:
-        """C_SC_NA_1 or C_DC_NA_1."""
+        """Send C_SC_NA_1 or C_DC_NA_1."""
         type_id = TypeId.C_DC_NA_1 if double else TypeId.C_SC_NA_1
         self.ask(type_id, command(state, select=select), address=address, **more)
 
     async def answer(self, type_id: int, *causes: int) -> list[Asdu]:
-        """Wait until ASDUs of this type with each of the causes have come; they are taken out of `told`."""
-        found: list[Asdu] = []
+        """Wait for an ASDU of this type with each cause; remove them from `told` and return them."""
+        responses: list[Asdu] = []
         for cause in causes:
 
-            def is_it(one: Asdu, cause: int = cause) -> bool:
-                return one.type_id == type_id and one.cause == cause
+            def is_it(asdu: Asdu, cause: int = cause) -> bool:
+                return asdu.type_id == type_id and asdu.cause == cause
 
             await self.until(lambda: any(map(is_it, self.told)))
-            found.append(self.told.pop(next(n for n, one in enumerate(self.told) if is_it(one))))
-        return found
+            responses.append(self.told.pop(next(n for n, asdu in enumerate(self.told) if is_it(asdu))))
+        return responses
 
     def flush(self) -> None:
-        """What the session has to send goes out at once."""
+        """Send the session's pending frames immediately."""
         if self.wire is None:
             return
         data = b"".join(self.session.to_send(now_ns()))
         if data and not self.is_held:
-            told = self._first + self.session._incoming.told
-            asyncio.get_running_loop().call_soon(self._deliver, self.wire, data, told)
+            received_count = self._first + self.session._incoming.told
+            asyncio.get_running_loop().call_soon(self._deliver, self.wire, data, received_count)
 
-    def _deliver(self, wire: Wire, data: bytes, told: int) -> None:
+    def _deliver(self, wire: Wire, data: bytes, received_count: int) -> None:
         if wire.is_open:
             wire._arrive(data)
-            self.acknowledged = told
+            self.acknowledged = received_count
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
-        """In order, late."""
+        """Deliver data in order, after a delay."""
         now_s = now_ns() / 1e9
-        self._arrives_s = max(self._arrives_s + 1e-5, now_s + self.delay_s())  # never two at one time
+        # distinct arrival times preserve the order
+        self._arrives_s = max(self._arrives_s + 1e-5, now_s + self.delay_s())
         asyncio.get_running_loop().call_later(self._arrives_s - now_s, self._arrive, wire, data)
 
     def _arrive(self, wire: Wire, data: bytes) -> None:
@@ -247,7 +249,7 @@ class Master:
         return self.wire is None or not self.wire.is_open
 
     def lost(self) -> list[Lost]:
-        """What came back unsent or unconfirmed."""
+        """Return the events that report unsent or unconfirmed ASDUs."""
         return [event for event in self.events if isinstance(event, Lost)]
 
 

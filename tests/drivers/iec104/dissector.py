@@ -30,15 +30,15 @@ VALUES: dict[str, tuple[Any, Any]] = {
     "qos": (0x81, 0x7F), "coi": (0x82, 1), "qoi": (20, 36), "qcc": (0x45, 0x81), "fbp": (0x55AA, 1),
     "tsc": (0x1234, 1), "qrp": (1, 2), "qpm": (0xC4, 1), "qpa": (3, 1),
 }  # fmt: skip
-# What Wireshark 4.0 shows of a field; the names of the others have no field there.
-HEAD_ONLY = {  # types whose objects it does not take apart
+# Limits of what Wireshark 4.0 decodes.
+HEAD_ONLY = {  # types whose objects it does not decode
     *range(17, 21), *range(38, 41), TypeId.C_RD_NA_1, TypeId.C_TS_NA_1, TypeId.C_CD_NA_1, TypeId.C_TS_TA_1,
     TypeId.P_AC_NA_1, *range(120, 128),
 }  # fmt: skip
 
 
 def asdu_of(type_id: int) -> Asdu:
-    """Two objects of this type; one where it is a command or a system function."""
+    """Return an ASDU with two objects of this type, or one for commands and system functions."""
     layout = LAYOUTS[type_id]
     objects = 1 if type_id >= TypeId.C_SC_NA_1 else 2
     columns = []
@@ -57,7 +57,7 @@ def asdu_of(type_id: int) -> Asdu:
 
 
 def dissect(folder: Path, frames: list[bytes]) -> list[dict[str, Any]]:
-    """The layers that Wireshark sees in each frame, sent by port 2404."""
+    """Return Wireshark's layers for each frame, as sent from port 2404."""
     dump = "".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames)
     capture = folder / "frames.pcap"
     subprocess.run(
@@ -80,6 +80,6 @@ def dissect(folder: Path, frames: list[bytes]) -> list[dict[str, Any]]:
 
 
 def clean(layers: dict[str, Any]) -> dict[str, Any]:
-    """The ASDU's layer, where nothing is malformed."""
+    """Assert that nothing is malformed and return the ASDU layer."""
     assert "malformed" not in json.dumps(layers), layers
     return layers["iec60870_asdu"]

@@ -41,7 +41,7 @@ def breaker(*, on: bool, cause: int = Cause.SPONTANEOUS) -> Asdu:
 
 
 async def started(rig: Rig) -> None:
-    """Data flows, and the first interrogation is over."""
+    """Wait until data transfer has started and the first interrogation is complete."""
     await until(lambda: bool(rig.station.asked))
     await asyncio.sleep(0.1)
 
@@ -77,7 +77,7 @@ def served(
     exposed: str = EXPOSED,
     unsynchronised: str = "mark",
 ) -> None:
-    """Run `work` with a gateway whose points were all read, and a control centre that is started."""
+    """Run `work` once the gateway has read all points and a control centre has started."""
     site = ControlledSite(
         tmp_path, server=server and f", {server}", exposed=exposed, unsynchronised=unsynchronised
     )
@@ -86,7 +86,7 @@ def served(
         async with site.serving():
             master = Master(site, settings=settings)
             await master.start()
-            await master.until(lambda: any(one.addresses == (200,) for one in master.told))
+            await master.until(lambda: any(asdu.addresses == (200,) for asdu in master.told))
             master.told.clear()
             await work(site, master)
 
@@ -94,4 +94,4 @@ def served(
 
 
 def spontaneous(master: Master) -> list[Asdu]:
-    return [one for one in master.told if one.cause == Cause.SPONTANEOUS]
+    return [asdu for asdu in master.told if asdu.cause == Cause.SPONTANEOUS]

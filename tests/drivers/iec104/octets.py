@@ -1,4 +1,4 @@
-"""Octets of real captures, and ASDUs of every type for hypothesis."""
+"""Bytes from real captures, and Hypothesis strategies for ASDUs of every type."""
 
 from __future__ import annotations
 
@@ -34,22 +34,22 @@ class Segment(NamedTuple):
 
 
 def segments(capture: str = "") -> Iterator[Segment]:
-    """Those of one capture, or of both, in order."""
+    """Yield the segments of one capture, or of both, in order."""
     for line in CAPTURES.read_text().splitlines():
         if not line.startswith("#"):
-            name, packet, way, payload = line.split()
+            name, packet, direction, payload = line.split()
             if capture in ("", name):
-                yield Segment(name, int(packet), way == ">", bytes.fromhex(payload))
+                yield Segment(name, int(packet), direction == ">", bytes.fromhex(payload))
 
 
 def captured_frames() -> list[tuple[str, bytes]]:
-    """Every frame, with where it is from."""
-    found = []
+    """Return every frame with its origin."""
+    labelled = []
     for segment in segments():
         frames: list[bytes] = []
         apci.Framer().feed(segment.payload, frames)
-        found += [(f"{segment.capture} packet {segment.packet}", frame) for frame in frames]
-    return found
+        labelled += [(f"{segment.capture} packet {segment.packet}", frame) for frame in frames]
+    return labelled
 
 
 def _field(code: str) -> st.SearchStrategy[object]:
@@ -64,13 +64,13 @@ def _field(code: str) -> st.SearchStrategy[object]:
 
 
 def codes(form: str) -> list[str]:
-    """The fields of a `struct` format: `H3sB` is H, 3s, B."""
+    """Split a `struct` format into fields: `H3sB` gives H, 3s, B."""
     return re.findall(r"\d*\D", form)
 
 
 @st.composite
 def asdus(draw: st.DrawFn, codec: Codec, types: st.SearchStrategy[int] | None = None) -> Asdu:
-    """Any ASDU that these sizes can carry."""
+    """Draw any ASDU that fits the codec's sizes."""
     sizes: Sizes = codec.sizes
     type_id = draw(ANY_TYPE if types is None else types)
     address_max = (1 << 8 * sizes.object_address) - 1
@@ -112,5 +112,5 @@ def asdus(draw: st.DrawFn, codec: Codec, types: st.SearchStrategy[int] | None = 
 
 
 def encode_cp24(tag: Cp24Time2a) -> bytes:
-    """Three octets (IEC 60870-5-101 §7.2.6.19): the gateway reads such time tags, and sends none."""
+    """Encode a three-octet time tag (IEC 60870-5-101 §7.2.6.19). The gateway only decodes these."""
     return struct.pack("<HB", tag.millisecond, tag.minute | tag.invalid << 7 | tag.substituted << 6)

@@ -1,4 +1,4 @@
-"""A driver made from YAML, in virtual time, in front of stations that a test scripts."""
+"""A driver built from YAML, running in virtual time against scripted stations."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ TERMINATED = {int(TypeId.C_IC_NA_1), int(TypeId.C_CI_NA_1)}
 
 
 class Peer:
-    """One connection as the station has it."""
+    """The station's side of one connection."""
 
     def __init__(self, station: Station, wire: Wire) -> None:
         self.session = Session(Role.CONTROLLED, station.settings)
@@ -42,7 +42,8 @@ class Peer:
         self.wire = wire
         self.station = station
         self._timer: asyncio.TimerHandle | None = None
-        self._on_way: deque[bytes] = deque()  # equal timers fire in any order, a connection keeps its own
+        # timers with equal deadlines fire in any order, so queue the data
+        self._on_way: deque[bytes] = deque()
 
     def take(self, data: bytes) -> None:
         try:
@@ -81,7 +82,7 @@ class Peer:
         self.flush()
 
     def lost(self) -> list[Any]:
-        """What was not acknowledged when it went."""
+        """End the session and return the ASDUs that were not acknowledged."""
         if self._timer is not None:
             self._timer.cancel()
         (event,) = self.session.lost(now_ns())
@@ -90,16 +91,16 @@ class Peer:
 
 
 class Station:
-    """Confirms what it is asked, and answers interrogations with `values`.
+    """A station that confirms requests and responds to interrogations with `values`.
 
-    `answers` may be replaced: for an ASDU of ours it says what comes back.
+    Replace `answers` to script the responses to each ASDU.
     """
 
     def __init__(self) -> None:
         self.asked: list[tuple[int, Asdu]] = []  # (ms since the start, ASDU)
         self.events: list[Event] = []
         self.complaints: list[str] = []
-        self.values: list[Asdu] = []  # what an interrogation tells
+        self.values: list[Asdu] = []  # response to an interrogation
         self.answers: Callable[[Asdu], list[Asdu]] = self.confirm
         self.settings = Settings()
         self.delay_s = 0.001
@@ -112,19 +113,19 @@ class Station:
         return self.peers[self.network.wire]
 
     def names(self) -> list[str]:
-        """What it was asked, by type."""
+        """Return the type names of the requests received."""
         return [TypeId(asdu.type_id).name for _at, asdu in self.asked]
 
     def confirm(self, asdu: Asdu) -> list[Asdu]:
-        """As a station does that knows everything."""
+        """Return positive responses to any activation or deactivation."""
         if asdu.cause not in {Cause.ACTIVATION, Cause.DEACTIVATION}:
             return []
-        said = [confirmation(asdu)]
+        responses = [confirmation(asdu)]
         if asdu.type_id in TERMINATED:
             if asdu.type_id == TypeId.C_IC_NA_1:
-                said += self.values
-            said.append(confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION))
-        return said
+                responses += self.values
+            responses.append(confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION))
+        return responses
 
     def on_event(self, peer: Peer, event: Event) -> None:
         self.events.append(event)
@@ -140,7 +141,7 @@ class Station:
 
 
 class Disk:
-    """What was committed stays; each commit takes its time, and a fall loses what waits."""
+    """A simulated journal: commits take time and are durable; a crash loses uncommitted data."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
@@ -175,14 +176,14 @@ class Disk:
         return False
 
     def commit_soon(self) -> None:
-        """It is as fast as it can be."""
+        """Do nothing: commits cannot be sped up."""
 
     def pause_ns(self) -> int:
         return 0
 
 
 class Rig:
-    """A driver and what stands around it."""
+    """A running driver with its station, sink and clock."""
 
     def __init__(self, driver: Iec104Driver, station: Station, shown: Shown, clock: PlantClock) -> None:
         self.driver = driver
@@ -221,7 +222,7 @@ class PlantClock(LoopClock):
 
 
 def parts_of(text: str) -> LinkParts:
-    """The parts of the link `line` of a configuration; `text` is everything below the first two lines."""
+    """Compile the link `line`; `text` is the configuration without its header."""
     head = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n"
     with TemporaryDirectory() as folder:
         path = Path(folder, "gateway.yaml")
@@ -238,7 +239,7 @@ def driven(
     station: Callable[[], Station] = Station,
     shown: Shown | None = None,
 ) -> Rig:
-    """Run a driver in virtual time while `script` does."""
+    """Run a driver in virtual time until `script` finishes."""
     parts = parts_of(text)
     assert parts.problems == ()
 

@@ -1,4 +1,4 @@
-"""The smallest thing that moves a session's octets over a socket, and c104 at its other end."""
+"""A minimal socket transport for a session, and a c104 process as its peer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PATIENCE_S = 15.0
 
 
 class Pump:
-    """One connection: octets in, events to `heard` and `answer`, octets out, timers."""
+    """Drives one connection and its timers; events go to `heard` and `answer`."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Pump:
         self.closed = asyncio.Event()
 
     async def run(self) -> None:
-        """Until the link ends."""
+        """Run until the connection ends."""
         self.session.connected(time.monotonic_ns())
         self.flush()
         while True:
@@ -57,18 +57,18 @@ class Pump:
             self.flush()
 
     def flush(self) -> None:
-        """Write what is to be sent."""
+        """Write the pending frames."""
         self._writer.writelines(self.session.to_send(time.monotonic_ns()))
 
     async def close(self) -> None:
-        """End the link."""
+        """Close the connection."""
         self._writer.close()
         with contextlib.suppress(OSError):
             await self._writer.wait_closed()
         self.closed.set()
 
     async def until(self, is_so: Callable[[], bool]) -> None:
-        """Wait for news that make it so. Raises TimeoutError."""
+        """Wait until the condition holds, checking after each event. Raises TimeoutError."""
         async with asyncio.timeout(patience(PATIENCE_S)):
             while not is_so():
                 self._news.clear()
@@ -82,7 +82,7 @@ class Pump:
 
 
 class Peer:
-    """c104 in a process of its own, with what it said."""
+    """A c104 subprocess and its output."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self._process = process
@@ -95,33 +95,35 @@ class Peer:
             self.said.append(json.loads(line))
             self._news.set()
 
-    def order(self, words: str) -> None:
+    def order(self, instruction: str) -> None:
         assert self._process.stdin is not None
-        self._process.stdin.write(f"{words}\n".encode())
+        self._process.stdin.write(f"{instruction}\n".encode())
 
     def freeze(self) -> None:
-        """It is there, takes octets, and does nothing any more."""
+        """Suspend the process; its connection stays open."""
         self._process.send_signal(signal.SIGSTOP)
 
     async def until(self, is_so: Callable[[], bool]) -> None:
-        """Wait for words that make it so. Raises TimeoutError."""
+        """Wait until the condition holds, checking after each output line. Raises TimeoutError."""
         async with asyncio.timeout(patience(PATIENCE_S)):
             while not is_so():
                 self._news.clear()
                 await self._news.wait()
 
-    async def done(self, words: str) -> bool:
-        """Give an order to a client and wait for how it went."""
-        self.order(words)
-        await self.until(lambda: any(one.get("order") == words for one in self.said))
+    async def done(self, instruction: str) -> bool:
+        """Send a command to a client and return whether it succeeded."""
+        self.order(instruction)
+        await self.until(lambda: any(record.get("order") == instruction for record in self.said))
         return bool(
-            self.said.pop(next(n for n, one in enumerate(self.said) if one.get("order") == words))["done"]
+            self.said.pop(
+                next(n for n, record in enumerate(self.said) if record.get("order") == instruction)
+            )["done"]
         )
 
 
 @contextlib.asynccontextmanager
 async def c104(role: str, port: int, *more: Path | int) -> AsyncIterator[Peer]:
-    """A running c104 `server` or `client`, ended on the way out. `more`: its TLS files, or t3."""
+    """Run a c104 `server` or `client` and kill it on exit. `more` is its TLS files, or t3."""
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         sys.executable,

@@ -1,6 +1,6 @@
-"""scapy takes APDUs apart, in a process of its own: it is under the GPL. One in hex a line, JSON a line back.
+"""Decode APDUs with scapy, in a separate process because it is under the GPL.
 
-python scapy_reader.py
+`python scapy_reader.py` reads one hexadecimal APDU per line and prints one line of JSON for each.
 """
 
 import json
@@ -10,11 +10,11 @@ from scapy.contrib.scada.iec104 import IEC104_APDU
 
 
 def shown(value: object) -> object:
-    """As JSON can have it."""
+    """Convert a value for JSON."""
     return value.hex() if isinstance(value, bytes) else value
 
 
 for line in sys.stdin:
     frame = IEC104_APDU(bytes.fromhex(line))
-    found = [{name: shown(value) for name, value in one.fields.items()} for one in frame.io]
+    found = [{name: shown(value) for name, value in element.fields.items()} for element in frame.io]
     print(json.dumps({"type": frame.type_id, "rest": bytes(frame.payload).hex(), "objects": found}))

@@ -1,4 +1,4 @@
-"""Whatever a station says that is an ASDU at all, the driver lives, and shows no number that is none."""
+"""The driver survives any well-formed ASDU and publishes no invalid number."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TYPES = st.sampled_from([*LAYOUTS, 125, 0, 200])
 
 @cache
 def site() -> LinkParts:
-    """A tag of each kind at the address of its number, one of them commanded."""
+    """Return a link with one tag of each kind at consecutive addresses, one of them writable."""
     write = {"single": ", write: {}"}
     tags = "".join(
         f"      {name.replace('_', '-')}: {{at: {at}, type: {name}{write.get(name, '')}}}\n"
@@ -38,7 +38,7 @@ def site() -> LinkParts:
 
 @st.composite
 def asdus(draw: st.DrawFn) -> bytes:
-    """Of the right length for its type, and otherwise anything."""
+    """Draw an arbitrary ASDU with the correct length for its type."""
     type_id, count, sequence = draw(TYPES), draw(st.integers(0, 3)), draw(st.booleans())
     size = struct.calcsize("<" + LAYOUTS[type_id].format) if type_id in LAYOUTS else draw(st.integers(0, 9))
     head = bytes((type_id, count | sequence << 7, draw(st.integers(0, 255)), draw(st.integers(0, 255))))
@@ -54,18 +54,18 @@ def asdus(draw: st.DrawFn) -> bytes:
 
 @given(st.lists(asdus(), max_size=20))
 @settings(max_examples=100, deadline=None)
-def test_any_asdu_at_all(said: list[bytes]) -> None:
+def test_driver_survives_any_asdu(said: list[bytes]) -> None:
     async def body() -> None:
         wires: list[Wire] = []
 
-        def answer(wire: Wire, data: bytes) -> None:
+        def respond(wire: Wire, data: bytes) -> None:
             if data.startswith(b"\x68\x04\x07"):
                 wire.feed(b"\x68\x04\x0b\x00\x00\x00")
                 wires.append(wire)
 
-        Network(answer).install()
-        shown = Shown()
-        driver = make_driver(site(), sink=shown, clock=PlantClock())
+        Network(respond).install()
+        sink = Shown()
+        driver = make_driver(site(), sink=sink, clock=PlantClock())
         running = asyncio.get_running_loop().create_task(driver.run())
         await asyncio.sleep(0.1)
         pending = asyncio.get_running_loop().create_task(

@@ -1,4 +1,4 @@
-"""ASDUs to octets and back: real captures, every type, any octets."""
+"""ASDU encoding and decoding: real captures, every type, arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ from tests.drivers.iec104.octets import asdus, captured_frames, codes
 
 CODEC = Codec()
 SIZES = [
-    Sizes(cause=cause, common_address=common, object_address=where, asdu=asdu)
-    for cause, common, where, asdu in itertools.product((1, 2), (1, 2), (1, 2, 3), (64, 249))
+    Sizes(cause=cause, common_address=common, object_address=object_size, asdu=asdu)
+    for cause, common, object_size, asdu in itertools.product((1, 2), (1, 2), (1, 2, 3), (64, 249))
 ]
 
 
 def asdu_of(frame: str) -> Asdu:
-    """The ASDU of an I frame in hexadecimal digits."""
+    """Decode the ASDU of an I frame given in hexadecimal."""
     return CODEC.decode(apci.decode(bytes.fromhex(frame)).asdu)
 
 
-@pytest.mark.parametrize(("where", "frame"), captured_frames(), ids=lambda one: str(one)[:40])
-def test_a_captured_frame_is_read_and_written_octet_for_octet(where: str, frame: bytes) -> None:
-    found = apci.decode(frame)
-    if found.function is not None:
-        again = apci.u_frame(found.function)
-    elif found.send < 0:
-        again = apci.s_frame(found.receive)
+@pytest.mark.parametrize(("where", "frame"), captured_frames(), ids=lambda param: str(param)[:40])
+def test_captured_frame_round_trips_exactly(where: str, frame: bytes) -> None:
+    decoded = apci.decode(frame)
+    if decoded.function is not None:
+        encoded = apci.u_frame(decoded.function)
+    elif decoded.send < 0:
+        encoded = apci.s_frame(decoded.receive)
     else:
-        asdu = CODEC.decode(found.asdu)
+        asdu = CODEC.decode(decoded.asdu)
         assert asdu.raw is None, where
-        again = apci.i_frame(found.send, found.receive, CODEC.encode(asdu))
-    assert again == frame
+        encoded = apci.i_frame(decoded.send, decoded.receive, CODEC.encode(asdu))
+    assert encoded == frame
 
 
 def test_captured_values() -> None:
@@ -60,8 +60,8 @@ def test_captured_values() -> None:
 def test_a_captured_sequence_shares_one_address() -> None:
     # iec104-dissect packet 110, fourth frame of its segment: M_SP_NA_1, SQ = 1, nine objects
     frame = next(
-        frame for where, frame in captured_frames()
-        if where == "iec104-dissect packet 110" and frame[6:8] == bytes.fromhex("0189")
+        frame for origin, frame in captured_frames()
+        if origin == "iec104-dissect packet 110" and frame[6:8] == bytes.fromhex("0189")
     )  # fmt: skip
     asdu = CODEC.decode(apci.decode(frame).asdu)
     assert asdu.sequence
@@ -72,7 +72,7 @@ def test_a_captured_sequence_shares_one_address() -> None:
 @pytest.mark.parametrize("sizes", SIZES, ids=str)
 @given(data=st.data())
 @settings(max_examples=12, deadline=None)
-def test_what_is_encoded_is_decoded(sizes: Sizes, data: st.DataObject) -> None:
+def test_asdu_round_trips_for_all_sizes(sizes: Sizes, data: st.DataObject) -> None:
     codec = Codec(sizes)
     asdu = data.draw(asdus(codec))
     octets = codec.encode(asdu)
@@ -80,10 +80,10 @@ def test_what_is_encoded_is_decoded(sizes: Sizes, data: st.DataObject) -> None:
     assert codec.decode(octets) == asdu
 
 
-@pytest.mark.parametrize("type_id", [*LAYOUTS, TypeId.F_SG_NA_1], ids=lambda one: TypeId(one).name)
+@pytest.mark.parametrize("type_id", [*LAYOUTS, TypeId.F_SG_NA_1], ids=lambda param: TypeId(param).name)
 @given(data=st.data())
 @settings(max_examples=8, deadline=None)
-def test_every_type_there_and_back(type_id: int, data: st.DataObject) -> None:
+def test_every_type_round_trips(type_id: int, data: st.DataObject) -> None:
     asdu = data.draw(asdus(CODEC, st.just(type_id)))
     assert CODEC.decode(CODEC.encode(asdu)) == asdu
     frame = apci.i_frame(1, 2, CODEC.encode(asdu))
@@ -92,13 +92,13 @@ def test_every_type_there_and_back(type_id: int, data: st.DataObject) -> None:
 
 @given(st.binary(max_size=260))
 @settings(max_examples=1000, deadline=None)
-def test_any_octets_are_an_asdu_or_the_peers_fault(octets: bytes) -> None:
+def test_any_bytes_decode_or_raise_remote_protocol_error(octets: bytes) -> None:
     try:
         asdu = CODEC.decode(octets)
     except RemoteProtocolError:
         return
     # Not equal where a float is a signalling NaN, which Python reads as a quiet one.
-    if not any(isinstance(one, float) and one != one for column in asdu.columns for one in column):
+    if not any(isinstance(value, float) and value != value for column in asdu.columns for value in column):
         assert CODEC.encode(asdu) == octets
 
 
@@ -116,7 +116,7 @@ def test_any_objects_of_a_known_type(type_id: int, qualifier: int, body: bytes) 
 
 @given(st.binary(max_size=300))
 @settings(max_examples=500, deadline=None)
-def test_any_octets_have_words(octets: bytes) -> None:
+def test_any_bytes_can_be_described(octets: bytes) -> None:
     assert describe_frame(octets, CODEC)
     assert describe_frame(b"\x68" + bytes((len(octets) % 256,)) + octets, CODEC)
 
@@ -135,7 +135,7 @@ def test_any_octets_have_words(octets: bytes) -> None:
         ("7d 01 0d 00 01 00 0a 00 00", "F_SG_NA_1: found 3 octets"),
     ],
 )
-def test_a_length_that_does_not_fit_is_the_peers_fault(octets: str, fault: str) -> None:
+def test_length_mismatch_raises_remote_protocol_error(octets: str, fault: str) -> None:
     with pytest.raises(RemoteProtocolError, match=fault):
         CODEC.decode(bytes.fromhex(octets))
 
@@ -145,7 +145,7 @@ def test_a_length_that_does_not_fit_is_the_peers_fault(octets: str, fault: str) 
     [
         ("01 01 03 00 01 00 0a 00 00 01 01", [10]),  # one octet too many
         ("01 02 03 00 01 00 0a 00 00 01 0b 00", [10]),  # cut short
-        ("01 02 03 00 01 00 0a 00 00 01 01 0b 00 00 01 01", [10, 11]),  # objects longer than their type's
+        ("01 02 03 00 01 00 0a 00 00 01 01 0b 00 00 01 01", [10, 11]),  # objects too long for their type
         ("01 82 03 00 01 00 0a 00 00 01", [10, 11]),  # a sequence cut short
         ("01 82 03 00 01 00 ff ff ff 01 01", [0xFFFFFF]),
         ("c8 02 03 00 01 00 0a 00 00 01 02 0b 00 00 01 02", [10, 11]),  # a private type
@@ -155,7 +155,7 @@ def test_a_length_that_does_not_fit_is_the_peers_fault(octets: str, fault: str) 
         ("", []),
     ],
 )
-def test_what_cannot_be_understood_names_objects_all_the_same(octets: str, addresses: list[int]) -> None:
+def test_addresses_are_extracted_from_undecodable_asdu(octets: str, addresses: list[int]) -> None:
     assert list(CODEC.named(CODEC.outline(bytes.fromhex(octets)))) == addresses
 
 
@@ -177,39 +177,41 @@ def test_any_octets_have_an_outline_and_few_objects(octets: bytes) -> None:
         (Asdu(1, 64, 1, (1,), ((1,),)), "found cause 64, expected 0..63"),
         (Asdu(1, 3, 65536, (1,), ((1,),)), "found common address 65536"),
         (Asdu(1, 3, 1, (1,), ((1,),), originator=256), "found originator 256"),
-        (Asdu(200, 3, 1, (1,), ((1,),)), "type 200: has no layout"),
+        (Asdu(200, 3, 1, (1,), ((1,),)), "type 200: no layout is defined"),
         (Asdu(36, 3, 1, (1,) * 20, ((0.0,) * 20, (0,) * 20, (bytes(7),) * 20)), "306 octets for 20 objects"),
         (Asdu(1, 3, 1, raw=bytes(10), count=128), "found 128 objects"),
         (Asdu(125, 13, 1, (1,), ((1,), (1,), (bytes(256),))), "F_SG_NA_1"),
         (Asdu(125, 13, 1 << 24, (1 << 24,), ((1,), (1,), (b"",))), "F_SG_NA_1: found address 16777216"),
     ],
 )  # fmt: skip
-def test_what_does_not_fit_is_our_fault(asdu: Asdu, fault: str) -> None:
+def test_unencodable_asdu_raises_local_protocol_error(asdu: Asdu, fault: str) -> None:
     with pytest.raises(LocalProtocolError, match=fault):
         CODEC.encode(asdu)
 
 
 def test_sizes_are_checked() -> None:
-    for wrong in ({"cause": 3}, {"common_address": 0}, {"object_address": 4}, {"asdu": 250}):
-        with pytest.raises(LocalProtocolError, match=f"sizes.{next(iter(wrong))}"):
-            Sizes(**wrong)
+    for invalid in ({"cause": 3}, {"common_address": 0}, {"object_address": 4}, {"asdu": 250}):
+        with pytest.raises(LocalProtocolError, match=f"sizes.{next(iter(invalid))}"):
+            Sizes(**invalid)
     with pytest.raises(LocalProtocolError, match=r"originator 1, expected 0\.\.0"):
         Codec(Sizes(cause=1)).encode(Asdu(1, 3, 1, (1,), ((1,),), originator=1))
     with pytest.raises(RemoteProtocolError, match="70 octets, expected 64 at most"):
         Codec(Sizes(asdu=64)).decode(bytes(70))
 
 
-def test_room_is_what_fits() -> None:
+def test_object_capacity_is_exact() -> None:
     for type_id, sequence in itertools.product(LAYOUTS, (False, True)):
-        room = CODEC.room(type_id, sequence=sequence)
+        capacity = CODEC.room(type_id, sequence=sequence)
         columns = tuple(
-            ((bytes(int(code[:-1])) if code.endswith("s") else 0),) * (room + 1)
+            ((bytes(int(code[:-1])) if code.endswith("s") else 0),) * (capacity + 1)
             for code in codes(LAYOUTS[type_id].format)
         )
-        fits = Asdu(type_id, 3, 1, tuple(range(room)), tuple(c[:room] for c in columns), sequence=sequence)
+        fits = Asdu(
+            type_id, 3, 1, tuple(range(capacity)), tuple(c[:capacity] for c in columns), sequence=sequence
+        )
         assert len(CODEC.encode(fits)) <= 249
         with pytest.raises(LocalProtocolError):
-            CODEC.encode(Asdu(type_id, 3, 1, tuple(range(room + 1)), columns, sequence=sequence))
+            CODEC.encode(Asdu(type_id, 3, 1, tuple(range(capacity + 1)), columns, sequence=sequence))
     assert CODEC.room(TypeId.M_ME_NC_1) == 30
     assert CODEC.room(TypeId.M_SP_NA_1, sequence=True) == 127
     with pytest.raises(LocalProtocolError, match="F_SG_NA_1"):
@@ -220,7 +222,7 @@ def test_a_confirmation_mirrors_its_command() -> None:
     # iec104-diverse packets 25 and 27: select of C_SC_NA_1 and its confirmation
     command = asdu_of("680e2c00a2002d010600030094110081")
     assert confirmation(command) == asdu_of("680ea2002e002d010700030094110081")
-    # iec104-dissect packets 117 and 118: refused
+    # iec104-dissect packets 117 and 118: rejected
     command = asdu_of("680e02000a002e0106010d91983a0082")
     assert confirmation(command, negative=True) == asdu_of("680e0a0004002e0147010d91983a0082")
     assert confirmation(command, cause=Cause.ACTIVATION_TERMINATION).cause == 10
@@ -236,16 +238,16 @@ def test_bits_of_elements() -> None:
         elements.vti(64)
     assert elements.normalized(-32768) == -1.0
     assert elements.nva(elements.normalized(12345)) == 12345
-    for wrong in (1.0, -1.1):
+    for invalid in (1.0, -1.1):
         with pytest.raises(ValueError, match="normalized value"):
-            elements.nva(wrong)
+            elements.nva(invalid)
     # iec104-diverse packet 19, 25 and 91: execute on; select on; DCO 6
     assert elements.command(1) == 0x01
     assert elements.command(1, select=True) == 0x81
     assert elements.command(2, pulse=Pulse.SHORT) == 0x06
-    for wrong in ((4, 0), (0, 32)):
+    for invalid in ((4, 0), (0, 32)):
         with pytest.raises(ValueError, match="command: found"):
-            elements.command(wrong[0], pulse=wrong[1])
+            elements.command(invalid[0], pulse=invalid[1])
     assert elements.counter_interrogation() == 5
     assert elements.counter_interrogation(1, Freeze.RESET) == 0xC1
     with pytest.raises(ValueError, match="RQT"):
@@ -286,16 +288,16 @@ def test_bits_of_elements() -> None:
             "I 30, acknowledges 94: C_IC_NA_1 activation, station 3: 0 station",
         ),
         ("680e3c00bc0064010600030000000014ff", "malformed: frame: found ff, expected it to start with 68"),
-        ("680e3c00bc00640106000300000000", "malformed: not one whole frame: 68 0e 3c"),
+        ("680e3c00bc00640106000300000000", "malformed: not exactly one complete frame: 68 0e 3c"),
         ("680b3c00bc0001010600030000", "I 30, acknowledges 94, but malformed: M_SP_NA_1: found 1 octets"),
         ("680cc80000009f01030001001122", "type 159 spontaneous, station 1: 1 objects not decoded: 11 22"),
         ("680404000000", "I 2, acknowledges 0, but malformed: ASDU: found 0 octets"),
     ],
 )  # fmt: skip
-def test_words_of_frames(frame: str, words: str) -> None:
+def test_frame_descriptions(frame: str, words: str) -> None:
     assert words in describe_frame(bytes.fromhex(frame), CODEC)
 
 
-def test_words_for_the_frame_log() -> None:
+def test_frame_log_descriptions() -> None:
     assert frame_words("sent", bytes.fromhex("680443000000"), CODEC, "") == ("680443000000", "TESTFR act")
     assert frame_words("fault", b"", CODEC, "no STARTDT con in time") == ("", "no STARTDT con in time")

@@ -1,4 +1,4 @@
-"""What only shows when the points of a server are placed, and what a plan says of it."""
+"""Address assignment for a server's points: errors and the plan output."""
 
 from __future__ import annotations
 
@@ -41,47 +41,49 @@ def compiled(folder: Path, *points: str) -> Compiled:
 
 
 FAULTS = {
-    "p2/speed at 100, where p1/speed is already, expected an address of its own": (
+    "p2/speed at 100, which p1/speed already uses, expected an unused address": (
         "p*/speed: {at: 100, type: float}",
     ),
-    "p1/speed at 10, where p2/state is already": (
+    "p1/speed at 10, which p2/state already uses": (
         "p*/state: {at: 9, stride: 1, type: double}",
         "p1/speed: {at: 10, type: float}",
     ),
-    "p2/state at 1, where p1/state is already": (
+    "p2/state at 1, which p1/state already uses": (
         "p1/state: {at: 1, type: double, write: true}",
         "p2/state: {at: 2, type: double, write: true, command_at: 1}",
     ),
     "p1/speed, a float, as single, expected float, scaled or": ("p1/speed: {at: 1, type: single}",),
-    "p1/name, a string, as float, expected a point with a number": ("p1/name: {at: 1, type: float}",),
+    "p1/name, a string, as float, expected a numeric or state point": ("p1/name: {at: 1, type: float}",),
 }
 
 
 @pytest.mark.parametrize("said", FAULTS)
-def test_two_things_at_one_address_and_values_that_do_not_fit(tmp_path: Path, said: str) -> None:
+def test_address_conflicts_and_type_mismatches_are_rejected(tmp_path: Path, said: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, *FAULTS[said])
     assert f"found {said}" in "\n".join(caught.value.errors)
 
 
-def test_points_of_a_pattern_stand_in_a_row_and_each_group_has_its_place(tmp_path: Path) -> None:
-    found = compiled(
+def test_pattern_points_get_strided_addresses_and_each_group_a_buffer(tmp_path: Path) -> None:
+    result = compiled(
         tmp_path,
         "p*/speed: {at: 100, stride: 10, type: float}",
         "p*/state: {at: 101, stride: 10, type: double, write: true, command_at: 5000}",
     )
-    served = {one.point.name: (one.address, one.command_address) for one in found.servers["scada"].served}
+    served = {
+        entry.point.name: (entry.address, entry.command_address) for entry in result.servers["scada"].served
+    }
     assert served == {
         "p1/speed": (100, 0), "p2/speed": (110, 0), "p1/state": (101, 5000), "p2/state": (111, 5010)
     }  # fmt: skip
-    assert server_lines(found) == ["server scada (10.0.0.9:2404): station 1 with 4 points"]
-    kept = {one.taker: columns_of(one, found.layouts) for one in kept_of(found.site)}
-    assert set(kept) == {"server scada one", "server scada two"}
-    for columns in kept.values():
-        assert [len(own) for own in columns[Priority.ALARM].values()] == [1, 1]
-        assert [len(own) for own in columns[Priority.NORMAL].values()] == [1, 1], "not the name"
+    assert server_lines(result) == ["server scada (10.0.0.9:2404): station 1 with 4 points"]
+    retained = {stream.taker: columns_of(stream, result.layouts) for stream in kept_of(result.site)}
+    assert set(retained) == {"server scada one", "server scada two"}
+    for columns in retained.values():
+        assert [len(indexes) for indexes in columns[Priority.ALARM].values()] == [1, 1]
+        assert [len(indexes) for indexes in columns[Priority.NORMAL].values()] == [1, 1], "not the name"
 
 
-def test_only_what_is_asked_for_is_not_kept(tmp_path: Path) -> None:
-    found = compiled(tmp_path, "p1/speed: {at: 100, type: float, send: request}")
-    assert not any(columns_of(one, found.layouts)[Priority.NORMAL] for one in kept_of(found.site))
+def test_request_only_points_are_not_buffered(tmp_path: Path) -> None:
+    result = compiled(tmp_path, "p1/speed: {at: 100, type: float, send: request}")
+    assert not any(columns_of(stream, result.layouts)[Priority.NORMAL] for stream in kept_of(result.site))

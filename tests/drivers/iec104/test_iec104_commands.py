@@ -1,4 +1,4 @@
-"""Commands to a station: direct and select before operate, and what each answer means for who asked."""
+"""Commands to a station, direct and select-before-operate, and the outcome of each response."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def told(result: CommandResult) -> Told:
 
 
 def asked(rig: Rig) -> list[tuple[str, int, tuple[int, ...] | range, tuple[object, ...]]]:
-    """(type, cause, addresses, first element) of every command."""
+    """Return (type, cause, addresses, first element) for every command."""
     return [
         (TypeId(asdu.type_id).name, asdu.cause, asdu.addresses, tuple(column[0] for column in asdu.columns))
         for _at, asdu in rig.station.asked
@@ -29,21 +29,21 @@ def asked(rig: Rig) -> list[tuple[str, int, tuple[int, ...] | range, tuple[objec
 
 
 def ending(asdu: Asdu) -> list[Asdu]:
-    """Confirms, and ends what it executed, in one segment."""
-    said = [confirmation(asdu)]
+    """Confirm a command and, unless it is a select, terminate it in the same segment."""
+    responses = [confirmation(asdu)]
     if not asdu.columns[0][0] & 0x80:
-        said.append(confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION))
-    return said
+        responses.append(confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION))
+    return responses
 
 
-def test_each_kind_goes_out_as_its_type() -> None:
+def test_each_tag_kind_is_sent_as_its_command_type() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         for tag, value in (("breaker", 2), ("tap", 1), ("bits", 0xFFFF0001), ("share", -0.5), ("trip", True)):
             assert told(await rig.command(tag, value)) == (Outcome.SENT, ""), tag
-        found = asked(rig)
-        tap = found.pop(1)
-        assert found == [
+        requests = asked(rig)
+        tap = requests.pop(1)
+        assert requests == [
             ("C_DC_NA_1", 6, (5001,), (2 | 1 << 2,)),
             ("C_BO_NA_1", 6, (5,), (0xFFFF0001,)),
             ("C_SE_NA_1", 6, (6,), (-16384, 0x80)),
@@ -56,7 +56,7 @@ def test_each_kind_goes_out_as_its_type() -> None:
     driven(SITE % "", script)
 
 
-def test_select_before_operate_with_its_end_in_the_same_segment() -> None:
+def test_select_before_operate_with_termination_in_same_segment() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         assert told(await rig.command("isolator", value=True)) == (Outcome.SENT, "")
@@ -65,24 +65,25 @@ def test_select_before_operate_with_its_end_in_the_same_segment() -> None:
     driven(SITE % "", script, station=with_answers(ending))
 
 
-def test_without_its_end_nobody_knows() -> None:
+def test_missing_termination_gives_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         result = await rig.command("isolator", value=True)
-        assert told(result) == (Outcome.UNKNOWN, "confirmed, and then: no answer in time")
+        assert told(result) == (Outcome.UNKNOWN, "confirmed, but then: timed out waiting for a response")
 
     driven(SITE % "", script)
 
 
-def test_the_late_end_of_a_command_before_is_nobody_elses() -> None:
+def test_late_termination_of_previous_command_is_ignored() -> None:
     def late(asdu: Asdu) -> list[Asdu]:
         end = confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)
-        return [end, confirmation(asdu)]  # an end in front of the confirmation is of what was before
+        # a termination before the confirmation belongs to an earlier command
+        return [end, confirmation(asdu)]
 
     async def script(rig: Rig) -> None:
         await started(rig)
         result = await rig.command("isolator", value=True)
-        assert told(result) == (Outcome.UNKNOWN, "confirmed, and then: no answer in time")
+        assert told(result) == (Outcome.UNKNOWN, "confirmed, but then: timed out waiting for a response")
 
     driven(SITE % "", script, station=with_answers(late))
 
@@ -90,32 +91,40 @@ def test_the_late_end_of_a_command_before_is_nobody_elses() -> None:
 @pytest.mark.parametrize(
     ("cause", "reason", "way_out"),
     [
-        (None, "the station refuses it", "mode: select in the tag's write"),
-        (Cause.UNKNOWN_TYPE, "unknown type", "does not know C_DC_NA_1; type in the tag's write"),
+        (None, "the station rejected the command", "mode: select in the tag's write"),
+        (
+            Cause.UNKNOWN_TYPE,
+            "unknown type",
+            "does not support C_DC_NA_1; set another type in the tag's write",
+        ),
         (Cause.UNKNOWN_CAUSE, "unknown cause", ""),
-        (Cause.UNKNOWN_COMMON_ADDRESS, "unknown common address", "see common_address"),
-        (Cause.UNKNOWN_OBJECT_ADDRESS, "unknown object address", "no C_DC_NA_1 at 5001; see at in the tag's"),
+        (Cause.UNKNOWN_COMMON_ADDRESS, "unknown common address", "check the device's common_address"),
+        (
+            Cause.UNKNOWN_OBJECT_ADDRESS,
+            "unknown object address",
+            "does not accept C_DC_NA_1 at 5001; check the at key in the tag's",
+        ),
     ],
 )
-def test_a_refusal_is_a_result_that_names_the_setting(cause: Cause | None, reason: str, way_out: str) -> None:
+def test_rejection_names_the_setting_to_check(cause: Cause | None, reason: str, way_out: str) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
-        outcome, said = told(await rig.command("breaker", 1))
-        assert (outcome, said.startswith(reason)) == (Outcome.REJECTED, True)
-        assert way_out in said
-        outcome, said = told(await rig.command("isolator", value=True))
-        assert (outcome, said.startswith(f"selecting it: {reason}")) == (Outcome.REJECTED, True)
-        assert len(rig.station.asked) == 2  # nothing was executed behind a refused selection
+        outcome, message = told(await rig.command("breaker", 1))
+        assert (outcome, message.startswith(reason)) == (Outcome.REJECTED, True)
+        assert way_out in message
+        outcome, message = told(await rig.command("isolator", value=True))
+        assert (outcome, message.startswith(f"select failed: {reason}")) == (Outcome.REJECTED, True)
+        assert len(rig.station.asked) == 2  # nothing is executed after a rejected select
 
     refusing = with_answers(lambda asdu: [confirmation(asdu, negative=True, cause=cause)])
     driven(SITE % "", script, station=refusing)
 
 
-def test_silence_is_unknown_and_a_late_answer_is_nobody_elses() -> None:
+def test_timeout_is_unknown_and_late_response_is_ignored() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         result = await rig.command("breaker", 1)
-        assert told(result) == (Outcome.UNKNOWN, "sent, no answer in time")
+        assert told(result) == (Outcome.UNKNOWN, "sent, timed out waiting for a response")
         first = rig.station.asked[0][1]
         running = asyncio.get_running_loop().create_task(rig.command("breaker", 2))
         await asyncio.sleep(1)
@@ -128,7 +137,7 @@ def test_silence_is_unknown_and_a_late_answer_is_nobody_elses() -> None:
     driven(SITE % "", script, station=with_answers(lambda _asdu: []))
 
 
-def test_a_lost_link_is_said_at_once() -> None:
+def test_lost_link_is_reported_immediately() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         running = asyncio.get_running_loop().create_task(rig.command("breaker", 1))
@@ -137,55 +146,55 @@ def test_a_lost_link_is_said_at_once() -> None:
         rig.station.network.wire.reset()
         result = await running
         assert told(result) == (Outcome.UNKNOWN, "sent, the link went down before the answer")
-        again = await rig.command("breaker", 1)
-        assert again.outcome is Outcome.REJECTED
-        assert again.reason.startswith("link line is down: ")
+        retry = await rig.command("breaker", 1)
+        assert retry.outcome is Outcome.REJECTED
+        assert retry.reason.startswith("link line is down: ")
 
     driven(SITE % "", script, station=with_answers(lambda _asdu: []))
 
 
-def test_a_command_has_its_time() -> None:
+def test_expired_command_is_not_sent() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         late = await rig.command("breaker", 1, within_s=0)
-        assert told(late) == (Outcome.EXPIRED, "its time ran out before it was sent")
+        assert told(late) == (Outcome.EXPIRED, "the command expired before it was sent")
         assert rig.station.asked == []
 
     driven(SITE % "", script)
 
 
-def test_only_so_many_at_once() -> None:
+def test_concurrent_commands_are_limited() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         loop = asyncio.get_running_loop()
         running = [loop.create_task(rig.command(tag, 1)) for tag in ("breaker", "trip", "bits", "breaker")]
         await asyncio.sleep(1)
         assert told(running[2].result()) == (
-            Outcome.REJECTED, "rtu has 2 commands under way, expected 2 at most",
+            Outcome.REJECTED, "rtu has 2 commands in progress, expected at most 2",
         )  # fmt: skip
         await asyncio.sleep(60)
-        assert (await rig.command("bits", 1)).outcome is Outcome.UNKNOWN  # there is room again
+        assert (await rig.command("bits", 1)).outcome is Outcome.UNKNOWN  # a slot is free again
 
     driven(SITE % "commands_at_once: 2", script, station=with_answers(lambda _asdu: []))
 
 
-def test_a_set_point_waits_for_a_place_at_its_station_and_no_longer_than_its_time() -> None:
+def test_set_point_waits_for_a_slot_until_its_deadline() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.answers = lambda _asdu: []
         loop = asyncio.get_running_loop()
-        asked = ("breaker", 1, 8), ("share", 0.5, 3), ("level", 5, 20), ("trip", 1, 9)
-        running = [loop.create_task(rig.command(tag, value, within_s=at)) for tag, value, at in asked]
+        requests = ("breaker", 1, 8), ("share", 0.5, 3), ("level", 5, 20), ("trip", 1, 9)
+        running = [loop.create_task(rig.command(tag, value, within_s=at)) for tag, value, at in requests]
         await asyncio.sleep(5)
-        assert [one.done() for one in running] == [False, True, False, True]
+        assert [task.done() for task in running] == [False, True, False, True]
         assert running[1].result().outcome is Outcome.REJECTED, "it is selected first"
         assert running[3].result().cause is RefusalCause.BUSY, "it switches"
         late = loop.create_task(rig.command("level", 6, within_s=1))
-        assert "its time ran out while it waited: rtu has 1 commands" in (await late).reason
+        assert "expired while waiting: rtu has 1 commands" in (await late).reason
         assert len(rig.station.asked) == 1
         rig.station.peer.send(confirmation(rig.station.asked[0][1]))
         assert (await running[0]).outcome is Outcome.SENT
-        assert (await running[2]).outcome is Outcome.UNKNOWN  # it is sent, and this station says nothing
+        assert (await running[2]).outcome is Outcome.UNKNOWN  # sent, but this station does not respond
         assert [asdu.addresses for _at, asdu in rig.station.asked][:2] == [(5001,), (4,)]
 
     driven(SITE % "", script)
@@ -202,11 +211,11 @@ def test_a_set_point_waits_for_a_place_at_its_station_and_no_longer_than_its_tim
         ("level", "x", "found 'x', expected a number"),
         ("share", 1.5, "normalized value: found 1.5, expected -1 to 0.999969482421875"),
         ("trip", 2, "found 2, expected true or false (or 1 or 0)"),
-        ("seen", 1, "rtu/seen cannot be written"),
-        ("nothing", 1, "rtu/nothing cannot be written"),
+        ("seen", 1, "rtu/seen is not writable"),
+        ("nothing", 1, "rtu/nothing is not writable"),
     ],
 )
-def test_what_cannot_be_written_is_not_sent(tag: str, value: float | str, reason: str) -> None:
+def test_invalid_write_is_not_sent(tag: str, value: float | str, reason: str) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         assert told(await rig.command(tag, value)) == (Outcome.REJECTED, reason)
@@ -221,13 +230,13 @@ def test_a_time_tag_needs_a_clock() -> None:
         rig.clock.synchronised = False
         result = await rig.command("tap", 1)
         assert result.outcome is Outcome.REJECTED
-        assert "our clock is not synchronised" in result.reason
+        assert "the gateway's clock is not synchronised" in result.reason
         assert "unsynchronised: trust" in result.reason
 
     driven(SITE % "", script)
 
 
-def test_a_read_back_is_what_the_station_reports() -> None:
+def test_read_back_uses_the_reported_value() -> None:
     sent: list[bool] = []
 
     def reporting(asdu: Asdu) -> list[Asdu]:
@@ -241,25 +250,25 @@ def test_a_read_back_is_what_the_station_reports() -> None:
         assert (result.outcome, result.value, sent) == (Outcome.VERIFIED, 42.1, [True])
         other = await rig.command("level", 43)
         assert told(other) == (
-            Outcome.UNKNOWN, "confirmed by the station, but it did not show 43 in time",
+            Outcome.UNKNOWN, "confirmed by the station, but 43 was not read back in time",
         )  # fmt: skip
         assert rig.station.asked[0][1].columns[1] == (3,)
 
     driven(SITE % "", script, station=with_answers(reporting))
 
 
-def test_a_selection_from_afar_is_the_stations_own() -> None:
+def test_remote_selection_is_passed_to_the_station() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         first = await rig.driver.select(command("breaker", 2, name="s1"))
         assert first.outcome is Outcome.ACCEPTED
-        wrong = await rig.command("breaker", 1, selection="s1")
-        assert told(wrong) == (Outcome.REJECTED, "the station holds no such selection any more")
+        mismatch = await rig.command("breaker", 1, selection="s1")
+        assert told(mismatch) == (Outcome.REJECTED, "the station no longer has this selection")
         await rig.driver.select(command("breaker", 2, name="s2"))
         assert (await rig.command("breaker", 2, selection="s2")).outcome is Outcome.SENT
         await rig.driver.select(command("isolator", value=True, name="s3"))
         await rig.driver.cancel("s3")
-        await rig.driver.cancel("s3")  # which it no longer has
+        await rig.driver.cancel("s3")  # already cancelled
         assert (await rig.command("isolator", value=True, selection="s3")).outcome is Outcome.REJECTED
         causes = [(cause, elements[0]) for _type, cause, _at, elements in asked(rig)]
         assert causes == [(6, 0x86), (6, 0x86), (6, 0x06), (6, 0x81), (8, 0x81)]
@@ -267,7 +276,7 @@ def test_a_selection_from_afar_is_the_stations_own() -> None:
     driven(SITE % "", script)
 
 
-def test_a_command_does_not_care_for_the_connection_that_stands_by() -> None:
+def test_command_is_unaffected_by_loss_of_standby_connection() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         await asyncio.sleep(30)
@@ -284,7 +293,7 @@ def test_a_command_does_not_care_for_the_connection_that_stands_by() -> None:
     driven(two, script, station=with_answers(lambda _asdu: []))
 
 
-def test_a_selection_is_gone_with_its_link() -> None:
+def test_selection_is_lost_with_its_link() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         await rig.driver.select(command("breaker", 2, name="s1"))
@@ -300,13 +309,13 @@ def test_a_selection_is_gone_with_its_link() -> None:
     ("tag", "value", "echo", "outcome"),
     [
         ("trip", True, ((0x00,),), Outcome.UNKNOWN),  # OFF
-        ("trip", True, ((0x81,),), Outcome.UNKNOWN),  # of a selection
+        ("trip", True, ((0x81,),), Outcome.UNKNOWN),  # confirms a select
         ("breaker", 2, ((0x02,),), Outcome.SENT),  # without the pulse
         ("level", 50.0, ((40.0,), (3,)), Outcome.UNKNOWN),
     ],
 )
 def test_only_a_confirmation_of_the_same_command_counts(tag, value, echo, outcome) -> None:
-    def answers(asdu: Asdu) -> list[Asdu]:
+    def respond(asdu: Asdu) -> list[Asdu]:
         return [replace(confirmation(asdu), columns=echo)]
 
     async def script(rig: Rig) -> None:
@@ -315,4 +324,4 @@ def test_only_a_confirmation_of_the_same_command_counts(tag, value, echo, outcom
         assert result.outcome is outcome
         assert not result.reason.startswith("confirmed")
 
-    driven(SITE % "", script, station=with_answers(answers))
+    driven(SITE % "", script, station=with_answers(respond))

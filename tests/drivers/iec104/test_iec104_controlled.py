@@ -1,4 +1,4 @@
-"""The controlled station: what control centres ask and are told, through the whole gateway."""
+"""The controlled station: requests from control centres and reports to them, through the full gateway."""
 
 from __future__ import annotations
 
@@ -28,45 +28,45 @@ NO_TYPE, NO_OBJECT = Cause.UNKNOWN_TYPE, Cause.UNKNOWN_OBJECT_ADDRESS
 # Interrogations
 
 
-def test_an_interrogation_shows_one_moment_and_events_wait_for_its_end(tmp_path: Path) -> None:
+def test_interrogation_is_a_snapshot_and_events_wait_for_its_end(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
-        master.delay_s = lambda: 0.4  # each way of a frame: values change several times meanwhile
+        master.delay_s = lambda: 0.4  # one-way delay, during which values change several times
         master.interrogate(originator=9)
         (confirmed,) = await master.answer(TypeId.C_IC_NA_1, CON)
         (ended,) = await master.answer(TypeId.C_IC_NA_1, TERM)
         assert (confirmed.negative, confirmed.originator, ended.originator) == (False, 9, 9)
         await master.rest(5)
-        causes = [one.cause for one in master.told]
+        causes = [item.cause for item in master.told]
         first = causes.index(Cause.INTERROGATED_BY_STATION)
         count = causes.count(Cause.INTERROGATED_BY_STATION)
         assert set(causes[first : first + count]) == {Cause.INTERROGATED_BY_STATION}, "nothing in between"
-        shown = {
-            address: one.columns[0][place]
-            for one in master.told[first : first + count]
-            for place, address in enumerate(one.addresses)
+        snapshot = {
+            address: item.columns[0][index]
+            for item in master.told[first : first + count]
+            for index, address in enumerate(item.addresses)
         }
-        assert set(shown) == {1, 2, 3, 100, 101}, "counters are asked for by counter interrogations"
-        assert shown[101] == 2 * shown[100], "both of one scan"
-        before = [one.columns[0][0] for one in master.told[:first] if one.addresses == (100,)]
-        after = [one.columns[0][0] for one in master.told[first + count :] if one.addresses == (100,)]
-        assert all(one <= shown[100] for one in before)
-        assert after[0] == shown[100] + 1, "what happened meanwhile, from the first on"
+        assert set(snapshot) == {1, 2, 3, 100, 101}, "counters are asked for by counter interrogations"
+        assert snapshot[101] == 2 * snapshot[100], "both of one scan"
+        before = [item.columns[0][0] for item in master.told[:first] if item.addresses == (100,)]
+        after = [item.columns[0][0] for item in master.told[first + count :] if item.addresses == (100,)]
+        assert all(value <= snapshot[100] for value in before)
+        assert after[0] == snapshot[100] + 1, "what happened meanwhile, from the first on"
         assert after == list(range(after[0], after[0] + len(after)))
         assert len(after) > 3
 
     served(tmp_path, work, server="k: 1, sizes: {asdu: 32}", settings=Settings(w=1))
 
 
-def test_an_answer_that_begins_sooner_than_thought_is_not_interrupted_either(
+def test_interrogation_response_that_starts_early_is_not_interrupted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(DeliveryQueue, "window", 1000)  # most fell out of memory before their turn
+    monkeypatch.setattr(DeliveryQueue, "window", 1000)  # most are evicted from memory before they are sent
 
     async def work(site: ControlledSite, master: Master) -> None:
         master.delay_s = lambda: 0.3
         master.interrogate()
         await master.answer(TypeId.C_IC_NA_1, TERM)
-        causes = [one.cause for one in master.told]
+        causes = [item.cause for item in master.told]
         first, count = causes.index(Cause.INTERROGATED_BY_STATION), causes.count(20)
         assert count > 20
         assert set(causes[first : first + count]) == {Cause.INTERROGATED_BY_STATION}
@@ -74,28 +74,28 @@ def test_an_answer_that_begins_sooner_than_thought_is_not_interrupted_either(
     served(tmp_path, work, server="k: 1, sizes: {asdu: 32}", settings=Settings(w=1), exposed=EXPOSED + MANY)
 
 
-def test_groups_and_the_end_of_an_interrogation(tmp_path: Path) -> None:
+def test_group_interrogation_and_deactivation(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         master.interrogate(22)
         await master.answer(TypeId.C_IC_NA_1, TERM)
-        found = [one.addresses for one in master.told if one.cause == Cause.INTERROGATED_BY_GROUP_2]
-        assert found == [(2,), (3,)]
+        addresses = [item.addresses for item in master.told if item.cause == Cause.INTERROGATED_BY_GROUP_2]
+        assert addresses == [(2,), (3,)]
         master.interrogate(36)
         await master.answer(TypeId.C_IC_NA_1, CON, CON, TERM)
         master.interrogate(37)
-        (refused,) = await master.answer(TypeId.C_IC_NA_1, CON)
-        assert refused.negative, "there are 16 groups"
+        (rejection,) = await master.answer(TypeId.C_IC_NA_1, CON)
+        assert rejection.negative, "there are 16 groups"
         master.interrogate(cause=Cause.DEACTIVATION)
-        (refused,) = await master.answer(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
-        assert refused.negative, "there is none to end"
+        (rejection,) = await master.answer(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
+        assert rejection.negative, "there is none to end"
         master.delay_s = lambda: 0.5
         master.interrogate()
         master.interrogate(cause=Cause.DEACTIVATION)
         (ended,) = await master.answer(TypeId.C_IC_NA_1, Cause.DEACTIVATION_CONFIRMATION)
         assert not ended.negative
         await master.rest(20)
-        assert not [one for one in master.told if one.cause == TERM]
-        assert len([one for one in master.told if one.cause == Cause.INTERROGATED_BY_STATION]) < 20
+        assert not [item for item in master.told if item.cause == TERM]
+        assert len([item for item in master.told if item.cause == Cause.INTERROGATED_BY_STATION]) < 20
 
     server = "k: 1, sizes: {asdu: 32}"
     served(tmp_path, work, server=server, settings=Settings(w=1), exposed=EXPOSED + MANY)
@@ -104,9 +104,9 @@ def test_groups_and_the_end_of_an_interrogation(tmp_path: Path) -> None:
 def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         def reading() -> int:
-            found = [one for one in master.told if one.type_id == TypeId.M_IT_NA_1]
+            counters = [item for item in master.told if item.type_id == TypeId.M_IT_NA_1]
             master.told.clear()
-            (asdu,) = found
+            (asdu,) = counters
             assert (asdu.addresses, asdu.cause) == ((200,), Cause.REQUESTED_BY_GENERAL_COUNTER)
             return int(asdu.columns[0][0])
 
@@ -127,19 +127,19 @@ def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
         await other.start()
         other.interrogate_counters()
         await other.answer(TypeId.C_CI_NA_1, TERM)
-        live = [one.columns[0] for one in other.told if one.type_id == TypeId.M_IT_NA_1]
+        live = [item.columns[0] for item in other.told if item.type_id == TypeId.M_IT_NA_1]
         assert live == [(2000,)], "who froze nothing reads what is"
         master.interrogate_counters(freeze=Freeze.FREEZE)
         await master.answer(TypeId.C_CI_NA_1, TERM)
         master.interrogate_counters(request=3)
         await master.answer(TypeId.C_CI_NA_1, TERM)
-        (group,) = [one for one in master.told if one.cause == Cause.REQUESTED_BY_COUNTER_GROUP_3]
+        (group,) = [item for item in master.told if item.cause == Cause.REQUESTED_BY_COUNTER_GROUP_3]
         assert group.columns[0] == (2000,)
         master.told.clear()
         for freeze in (Freeze.RESET, Freeze.FREEZE_AND_RESET):
             master.interrogate_counters(freeze=freeze)
-            (refused,) = await master.answer(TypeId.C_CI_NA_1, CON)
-            assert refused.negative, "the counters are the device's"
+            (rejection,) = await master.answer(TypeId.C_CI_NA_1, CON)
+            assert rejection.negative, "the counters are the device's"
 
     served(tmp_path, work, server="clients: {main: 10.0.0.5, backup: 10.0.0.6}")
 
@@ -147,13 +147,13 @@ def test_counters_can_be_frozen_and_never_reset(tmp_path: Path) -> None:
 # Parameters of measured values
 
 
-def test_a_threshold_is_the_deadband_of_what_its_group_is_told(tmp_path: Path) -> None:
+def test_threshold_is_a_deadband_per_client_group(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         other = Master(site, "10.0.0.6")
         await other.start()
 
-        async def told(*raw: int) -> list[float]:
-            """What is reported of the level while the device shows these, in tenths, one after another."""
+        async def reported(*raw: int) -> list[float]:
+            """Set the level to each value (in tenths) in turn and return what is reported."""
             master.told.clear()
             other.told.clear()
             for value in raw:
@@ -164,35 +164,35 @@ def test_a_threshold_is_the_deadband_of_what_its_group_is_told(tmp_path: Path) -
             return levels(master)
 
         def levels(centre: Master) -> list[float]:
-            return [round(one.columns[0][0], 3) for one in spontaneous(centre) if one.addresses == (3,)]
+            return [round(item.columns[0][0], 3) for item in spontaneous(centre) if item.addresses == (3,)]
 
-        async def asked(type_id: int, *columns: float, address: int = 3, off: bool = False) -> Asdu:
+        async def request(type_id: int, *columns: float, address: int = 3, off: bool = False) -> Asdu:
             cause = Cause.DEACTIVATION if off else Cause.ACTIVATION
             master.ask(type_id, *columns, address=address, cause=cause)
             (back,) = await master.answer(type_id, Cause.DEACTIVATION_CONFIRMATION if off else CON)
             return back
 
         load, activate = TypeId.P_ME_NC_1, TypeId.P_AC_NA_1
-        back = await asked(load, 2.0, 1)
+        back = await request(load, 2.0, 1)
         assert (back.negative, back.columns) == (False, ((2.0,), (1,)))
-        assert await told(100, 110, 119, 121, 105, 100) == [10.0, 12.1, 10.0]
-        assert not (await asked(activate, 1, address=0, off=True)).negative
-        assert await told(102, 103) == [10.2, 10.3]
-        assert not (await asked(activate, 2)).negative
-        assert await told(104, 105) == [10.4]
-        back = await asked(load, 50.0, 0x81)
+        assert await reported(100, 110, 119, 121, 105, 100) == [10.0, 12.1, 10.0]
+        assert not (await request(activate, 1, address=0, off=True)).negative
+        assert await reported(102, 103) == [10.2, 10.3]
+        assert not (await request(activate, 2)).negative
+        assert await reported(104, 105) == [10.4]
+        back = await request(load, 50.0, 0x81)
         assert (back.negative, back.columns) == (False, ((50.0,), (0x81,))), "loaded, not in operation"
-        assert await told(106, 107) == [10.6, 10.7]
-        back = await asked(load, 50.0, 4)
+        assert await reported(106, 107) == [10.6, 10.7]
+        back = await request(load, 50.0, 4)
         assert (back.negative, back.columns) == (False, ((50.0,), (0x84,))), (
             "a limit is kept, and does nothing"
         )
-        assert await told(108, 109) == [10.8, 10.9]
+        assert await reported(108, 109) == [10.8, 10.9]
 
     served(tmp_path, work, server="clients: {main: 10.0.0.5, backup: 10.0.0.6}")
 
 
-# What is refused, and with which cause
+# Rejections and their causes
 
 
 @pytest.mark.parametrize(
@@ -223,9 +223,7 @@ def test_a_threshold_is_the_deadband_of_what_its_group_is_told(tmp_path: Path) -
         (Asdu(TypeId.C_RP_NA_1, Cause.ACTIVATION, STATION, (0,), ((1,),)), CON),
     ],
 )
-def test_what_is_not_for_us_comes_back_with_the_cause_that_says_why(
-    tmp_path: Path, asked: Asdu, cause: int
-) -> None:
+def test_unsupported_request_is_mirrored_with_negative_cause(tmp_path: Path, asked: Asdu, cause: int) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         master.send(asked)
         (back,) = await master.answer(asked.type_id, cause)
@@ -239,7 +237,7 @@ def test_what_is_not_for_us_comes_back_with_the_cause_that_says_why(
     served(tmp_path, work)
 
 
-def test_one_object_is_read_and_the_connection_tested(tmp_path: Path) -> None:
+def test_read_and_test_commands(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         site.plant.registers[1][22] = 0x10000 - 15
         await master.rest(2)
@@ -254,7 +252,7 @@ def test_one_object_is_read_and_the_connection_tested(tmp_path: Path) -> None:
     served(tmp_path, work)
 
 
-def test_a_bad_value_of_a_type_without_quality_is_refused_not_sent(tmp_path: Path) -> None:
+def test_bad_value_of_type_without_quality_is_not_sent(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         site.plant.registers[1][22] = 5
         await master.rest(2)
@@ -264,18 +262,18 @@ def test_a_bad_value_of_a_type_without_quality_is_refused_not_sent(tmp_path: Pat
         site.plant.silent.add(1)
         await master.rest(30)
         master.ask(TypeId.C_RD_NA_1, address=9, cause=Cause.REQUEST)
-        (refused,) = await master.answer(TypeId.C_RD_NA_1, Cause.REQUEST)
-        assert refused.negative
+        (rejection,) = await master.answer(TypeId.C_RD_NA_1, Cause.REQUEST)
+        assert rejection.negative
         master.interrogate()
         await master.answer(TypeId.C_IC_NA_1, TERM)
-        shown = [one for one in master.told if one.cause == Cause.INTERROGATED_BY_STATION]
-        assert shown
-        assert TypeId.M_ME_ND_1 not in {one.type_id for one in shown}
+        snapshot = [item for item in master.told if item.cause == Cause.INTERROGATED_BY_STATION]
+        assert snapshot
+        assert TypeId.M_ME_ND_1 not in {item.type_id for item in snapshot}
 
     served(tmp_path, work, exposed=EXPOSED + "      d1/lev*: {at: 9, type: M_ME_ND_1}\n")
 
 
-def test_the_clock_and_a_reset_are_taken_where_that_is_allowed(tmp_path: Path) -> None:
+def test_clock_sync_and_reset_are_accepted_if_allowed(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         before_ns = site.clock.step_ns
         master.ask(TypeId.C_CS_NA_1, Zone().write(site.clock.wall_ns() + 90 * 10**9), station=0xFFFF)
@@ -289,26 +287,26 @@ def test_the_clock_and_a_reset_are_taken_where_that_is_allowed(tmp_path: Path) -
         await master.answer(TypeId.C_DC_NA_1, CON)
         master.ask(TypeId.C_RP_NA_1, 1)
         await master.answer(TypeId.C_RP_NA_1, CON)
-        (again,) = await master.answer(TypeId.M_EI_NA_1, Cause.INITIALIZED)
-        assert again.columns == ((2,),), "by a remote reset"
+        (initialised,) = await master.answer(TypeId.M_EI_NA_1, Cause.INITIALIZED)
+        assert initialised.columns == ((2,),), "by a remote reset"
         master.switch(2, 1, double=True)
-        (refused,) = await master.answer(TypeId.C_DC_NA_1, CON)
-        assert refused.negative, "the selection went with it"
+        (rejection,) = await master.answer(TypeId.C_DC_NA_1, CON)
+        assert rejection.negative, "the selection went with it"
         master.ask(TypeId.C_RP_NA_1, 2)
-        (refused,) = await master.answer(TypeId.C_RP_NA_1, CON)
-        assert refused.negative, "events that wait are not given up"
+        (rejection,) = await master.answer(TypeId.C_RP_NA_1, CON)
+        assert rejection.negative, "events that wait are not given up"
 
     served(tmp_path, work, server="clock: accept, reset: accept")
 
 
-def test_frames_are_shown_in_words_and_what_waits_is_counted(tmp_path: Path) -> None:
+def test_frames_are_described_and_backlog_is_counted(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         assert site.gateway.status.watch_frames("scada", 10**11) is not None
         master.interrogate()
         await master.answer(TypeId.C_IC_NA_1, TERM)
-        shown = site.gateway.status.frames("scada", 0)
-        assert shown is not None
-        assert any("C_IC_NA_1" in frame.text and "10.0.0.5:40000" in frame.text for frame in shown.frames)
+        frame_log = site.gateway.status.frames("scada", 0)
+        assert frame_log is not None
+        assert any("C_IC_NA_1" in frame.text and "10.0.0.5:40000" in frame.text for frame in frame_log.frames)
         assert site.gateway.status.frames("plc2", 0) is None
         master.cut()
         await master.rest(20)
@@ -319,7 +317,7 @@ def test_frames_are_shown_in_words_and_what_waits_is_counted(tmp_path: Path) -> 
 
 
 @pytest.mark.interop
-def test_wireshark_understands_all_that_the_station_says(tmp_path: Path) -> None:
+def test_wireshark_decodes_all_station_output(tmp_path: Path) -> None:
     frames: list[bytes] = []
 
     async def work(site: ControlledSite, master: Master) -> None:
@@ -338,16 +336,16 @@ def test_wireshark_understands_all_that_the_station_says(tmp_path: Path) -> None
 
     served(tmp_path, work)
     layers = dissect(tmp_path, frames)
-    data = [clean(one) for one, frame in zip(layers, frames, strict=True) if not frame[2] & 1]
-    types = {int(one["iec60870_asdu.typeid"]) for one in data}
+    data = [clean(layer) for layer, frame in zip(layers, frames, strict=True) if not frame[2] & 1]
+    types = {int(layer["iec60870_asdu.typeid"]) for layer in data}
     assert types >= {1, 3, 7, 13, 15, 30, 31, 33, 36, 37, 45, 46, 50, 70, 100, 101, 103, 112, 113}
     assert len(data) > 30
 
 
-# Who is told, and when
+# Event delivery
 
 
-def test_each_group_is_told_of_everything_over_the_connection_that_is_started(tmp_path: Path) -> None:
+def test_each_group_gets_all_events_over_its_started_connection(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         standby, other = Master(site, "10.0.0.6"), Master(site, "10.9.1.1")
         assert not Master(site, "10.0.0.7").connect(), "in no group"
@@ -361,19 +359,19 @@ def test_each_group_is_told_of_everything_over_the_connection_that_is_started(tm
         await standby.until(lambda: len(standby.told) >= 3)
         assert master.is_cut, "one at a time"
         counts = [
-            one.columns[0][place]
-            for one in (*spontaneous(master), *spontaneous(standby))
-            for place, address in enumerate(one.addresses)
+            item.columns[0][index]
+            for item in (*spontaneous(master), *spontaneous(standby))
+            for index, address in enumerate(item.addresses)
             if address == 100
         ]
         assert sorted(set(counts)) == list(range(counts[0], counts[0] + len(set(counts))))
         await other.rest(3)
-        assert {address for one in spontaneous(other) for address in one.addresses} >= {1, 2, 3, 100, 200}
+        assert {address for item in spontaneous(other) for address in item.addresses} >= {1, 2, 3, 100, 200}
 
     served(tmp_path, work, server="clients: {main: [10.0.0.5, 10.0.0.6], other: 10.9.0.0/16}")
 
 
-def test_two_control_centres_that_nobody_named_do_not_take_the_events_from_each_other(
+def test_second_unnamed_control_centre_cannot_take_over_events(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
@@ -387,18 +385,19 @@ def test_two_control_centres_that_nobody_named_do_not_take_the_events_from_each_
             other.session.lost(now_ns())
         assert not spontaneous(other)
         await master.until(lambda: len(spontaneous(master)) > 10)
-        again = Master(site)  # the same one, whose old connection is half open
-        await again.start()
+        reconnected = Master(site)  # the same client, whose old connection is half open
+        await reconnected.start()
         assert master.is_cut
-        again.cut()
+        reconnected.cut()
         await other.start()
 
     served(tmp_path, work)
     (record,) = [record for record in caplog.records if "second control centre" in record.message]
-    assert (record.client, record.has_it) == ("10.0.0.6", "10.0.0.5")  # type: ignore[attr-defined]  # of `extra`
+    # of `extra`
+    assert (record.client, record.has_it) == ("10.0.0.6", "10.0.0.5")  # type: ignore[attr-defined]
 
 
-def test_what_is_sent_in_a_period(tmp_path: Path) -> None:
+def test_cyclic_and_background_transmission(tmp_path: Path) -> None:
     site = ControlledSite(
         tmp_path,
         server=", cyclic: 2s, background: 1m",
@@ -411,7 +410,7 @@ def test_what_is_sent_in_a_period(tmp_path: Path) -> None:
             master = Master(site)
             await master.start()
             await master.rest(121)
-            causes = [(one.addresses[0], one.cause) for one in master.told if one.type_id != 70]
+            causes = [(item.addresses[0], item.cause) for item in master.told if item.type_id != 70]
             assert causes.count((1, Cause.PERIODIC)) == 60
             assert causes.count((2, Cause.BACKGROUND_SCAN)) == 2
             assert causes.count((2, Cause.SPONTANEOUS)) == 1
@@ -420,7 +419,7 @@ def test_what_is_sent_in_a_period(tmp_path: Path) -> None:
     run(main())
 
 
-# What goes wrong
+# Failures
 
 
 def test_while_stopped_events_wait_and_a_command_ends_the_connection(tmp_path: Path) -> None:
@@ -428,14 +427,14 @@ def test_while_stopped_events_wait_and_a_command_ends_the_connection(tmp_path: P
         master.session.stop()
         master.flush()
         await master.until(lambda: master.session.state.value == "stopped")
-        last = [one.columns[0][0] for one in master.told if one.addresses == (100,)]
+        last = [item.columns[0][0] for item in master.told if item.addresses == (100,)]
         master.told.clear()
         await master.rest(10)
         assert master.told == []
         master.session.start()
         master.flush()
         await master.until(lambda: len(master.told) >= 3)
-        counts = [n for one in master.told if 100 in one.addresses for n in one.columns[0]]
+        counts = [n for item in master.told if 100 in item.addresses for n in item.columns[0]]
         assert counts[0] == (last[-1] if last else counts[0] - 1) + 1
         assert len(counts) >= 10
         assert master.wire is not None
@@ -449,62 +448,62 @@ def test_while_stopped_events_wait_and_a_command_ends_the_connection(tmp_path: P
     served(tmp_path, work)
 
 
-def test_a_flood_of_requests_whose_answers_nobody_takes_ends_the_connection(tmp_path: Path) -> None:
+def test_request_flood_without_reading_ends_the_connection(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         assert master.wire is not None
-        asked = Asdu(TypeId.C_RD_NA_1, Cause.REQUEST, STATION, (3,))
+        request = Asdu(TypeId.C_RD_NA_1, Cause.REQUEST, STATION, (3,))
         codec = master.session.codec
         first = master.session._outgoing.next
-        master.delay_s = lambda: 3600.0  # it reads nothing
+        master.delay_s = lambda: 3600.0  # the master reads nothing
         for number in range(first, first + 3000):
-            frame = codec.encode(asked)
+            frame = codec.encode(request)
             data = bytes((0x68, 4 + len(frame), number << 1 & 0xFF, number >> 7, 0, 0)) + frame
             master.wire._arrive(data)
         await master.rest(1)
         assert master.is_cut
         assert site.server.requests < 1500
-        again = Master(site)
-        await again.start()
-        again.interrogate()
-        await again.answer(TypeId.C_IC_NA_1, CON, TERM)
+        reconnected = Master(site)
+        await reconnected.start()
+        reconnected.interrogate()
+        await reconnected.answer(TypeId.C_IC_NA_1, CON, TERM)
 
     served(tmp_path, work)
 
 
-def test_a_client_that_vanished_is_let_go_and_what_it_missed_comes_again(tmp_path: Path) -> None:
+def test_vanished_client_is_disconnected_and_missed_events_are_resent(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         await master.rest(5)
         master.is_held = True
-        known = [n for one in master.told if 100 in one.addresses for n in one.columns[0]]
+        before = [n for item in master.told if 100 in item.addresses for n in item.columns[0]]
         await master.until(lambda: master.is_cut, within_s=40)
         master.cut()
         await master.rest(30)
-        again = Master(site)
-        await again.start()
-        await again.rest(5)
-        found = [n for one in again.told if 100 in one.addresses for n in one.columns[0]]
-        assert found[0] <= known[-1] + 1
-        assert found == list(range(found[0], found[0] + len(found)))
+        reconnected = Master(site)
+        await reconnected.start()
+        await reconnected.rest(5)
+        after = [n for item in reconnected.told if 100 in item.addresses for n in item.columns[0]]
+        assert after[0] <= before[-1] + 1
+        assert after == list(range(after[0], after[0] + len(after)))
 
     served(tmp_path, work)
 
 
-def test_a_storm_of_connections_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_connection_storm_leaks_nothing(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         for _ in range(300):
-            one = Master(site, settings=Settings())
-            if one.connect():
-                one.session.start()
-                one.flush()
-                await one.rest(0.01)
-                one.cut()
+            client = Master(site, settings=Settings())
+            if client.connect():
+                client.session.start()
+                client.flush()
+                await client.rest(0.01)
+                client.cut()
         await master.rest(1)
         assert len(site.server.clients) <= 1
         assert len(site.server.listener.connections) <= 1
         last = Master(site)
         await last.start()
         await last.rest(3)
-        counts = [n for one in last.told if 100 in one.addresses for n in one.columns[0]]
+        counts = [n for item in last.told if 100 in item.addresses for n in item.columns[0]]
         assert counts == list(range(counts[0], counts[0] + len(counts)))
 
     served(tmp_path, work)
@@ -520,7 +519,7 @@ def test_a_storm_of_connections_leaves_nothing_behind(tmp_path: Path) -> None:
         (200, "c80000 01", [(NO_TYPE, True)]),
     ],
 )
-def test_what_a_control_centre_sends_wrongly_does_not_end_its_connection(
+def test_malformed_asdu_does_not_end_the_connection(
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
     type_id: int,
@@ -530,13 +529,14 @@ def test_what_a_control_centre_sends_wrongly_does_not_end_its_connection(
     async def work(site: ControlledSite, master: Master) -> None:
         master.send(Asdu(type_id, Cause.ACTIVATION, STATION, raw=bytes.fromhex(body), count=1))
         await master.rest(2)
-        assert [(one.cause, one.negative) for one in master.told if one.type_id == type_id] == answers
+        assert [(item.cause, item.negative) for item in master.told if item.type_id == type_id] == answers
         assert master.session.in_flight == 0, "acknowledged: else it would come again"
         master.interrogate()
         await master.answer(TypeId.C_IC_NA_1, CON, TERM)
         assert not master.is_cut
 
     served(tmp_path, work)
-    told = [record for record in caplog.records if "cannot be understood" in record.message]
-    assert len(told) == (type_id != 200)  # that one has an answer of its own
-    assert all(bytes.fromhex(body).hex(" ") in record.octets for record in told)  # type: ignore[attr-defined]  # of `extra`
+    logged = [record for record in caplog.records if "cannot be understood" in record.message]
+    assert len(logged) == (type_id != 200)  # an unknown type gets a response instead
+    # of `extra`
+    assert all(bytes.fromhex(body).hex(" ") in record.octets for record in logged)  # type: ignore[attr-defined]

@@ -1,4 +1,4 @@
-"""The controlled station: what control centres command, through the whole gateway."""
+"""The controlled station: commands from control centres, through the full gateway."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.drivers.iec104.controlled import ControlledSite, Master
 from tests.drivers.iec104.driver_rig import CON, TERM, served
 
 
-def test_a_command_is_confirmed_once_the_device_has_it(tmp_path: Path) -> None:
+def test_command_is_confirmed_after_the_device_write(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         registers = site.plant.registers[1]
         registers[20] = 0
@@ -27,23 +27,23 @@ def test_a_command_is_confirmed_once_the_device_has_it(tmp_path: Path) -> None:
         await master.rest(2.5)
         registers[20] = 1
         await master.rest(2.5)
-        causes = [one.cause for one in master.told if one.addresses == (1,)]
+        causes = [asdu.cause for asdu in master.told if asdu.addresses == (1,)]
         assert causes == [Cause.RETURN_REMOTE, Cause.SPONTANEOUS], "off by command, on by itself"
         master.ask(TypeId.C_SE_NC_1, 12.5, 0, address=3)
         await master.answer(TypeId.C_SE_NC_1, CON, TERM)
         assert registers[22] == 125
         master.ask(TypeId.C_SE_NC_1, 100.5, 0, address=3)
-        (refused,) = await master.answer(TypeId.C_SE_NC_1, CON)
-        assert refused.negative, "above the tag's max"
+        (rejection,) = await master.answer(TypeId.C_SE_NC_1, CON)
+        assert rejection.negative, "above the tag's max"
         master.ask(TypeId.C_SE_NC_1, 1.5, 0, address=3, test=True)
         (tested,) = await master.answer(TypeId.C_SE_NC_1, CON)
         assert (tested.test, tested.negative, registers[22]) == (True, False, 125), "a test does nothing"
         site.plant.silent.add(1)
         master.switch(5001, 0)
-        (refused,) = await master.answer(TypeId.C_SC_NA_1, CON)
-        assert refused.negative, "nobody knows whether the device took it"
+        (rejection,) = await master.answer(TypeId.C_SC_NA_1, CON)
+        assert rejection.negative, "nobody knows whether the device took it"
         await master.rest(5)
-        assert not [one for one in master.told if one.cause == TERM]
+        assert not [asdu for asdu in master.told if asdu.cause == TERM]
 
     served(tmp_path, work)
 
@@ -91,7 +91,7 @@ def test_select_before_operate(tmp_path: Path) -> None:
     served(tmp_path, work, server="select_timeout: 5s, clients: {one: 10.0.0.5, two: [10.0.0.6, 10.0.0.7]}")
 
 
-def test_commands_with_a_time_are_taken_where_our_clock_is_trusted(tmp_path: Path) -> None:
+def test_time_tagged_commands_are_accepted_if_clock_is_trusted(tmp_path: Path) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         site.clock.synchronised = False
         master.ask(TypeId.C_SC_TA_1, command(1), Zone().write(site.clock.wall_ns()), address=5001)
@@ -101,7 +101,7 @@ def test_commands_with_a_time_are_taken_where_our_clock_is_trusted(tmp_path: Pat
     served(tmp_path, work, server="command_age: 10s", unsynchronised="trust")
 
 
-def test_old_commands_are_refused(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_old_commands_are_rejected(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async def work(site: ControlledSite, master: Master) -> None:
         async def is_done(age_s: float, *, invalid: bool = False) -> bool:
             time = bytearray(Zone().write(site.clock.wall_ns() - int(age_s * 1e9)))
@@ -116,7 +116,9 @@ def test_old_commands_are_refused(tmp_path: Path, caplog: pytest.LogCaptureFixtu
         assert not await is_done(1, invalid=True)
         site.clock.synchronised = False
         assert not await is_done(1), "nobody can tell how old it is"
-        reasons = [record.reason for record in caplog.records if "time is refused" in record.message]
+        reasons = [
+            record.reason for record in caplog.records if "time-tagged command rejected" in record.message
+        ]
         assert reasons == ["it is 11 s old, `command_age` allows 10 s"], "once a minute"
         site.clock.synchronised = True
         await asyncio.sleep(61)

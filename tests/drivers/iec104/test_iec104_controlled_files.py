@@ -19,7 +19,7 @@ from tests.patience import patience
 from tests.virtual_time import now_ns
 
 
-def test_a_file_is_fetched_while_events_go_on(tmp_path: Path) -> None:
+def test_events_continue_during_file_transfer(tmp_path: Path) -> None:
     (tmp_path / "record").write_bytes(bytes(range(256)) * 200)
     exposed = EXPOSED.replace(
         "address: 47\n", f"address: 47\n    files: {{7: {tmp_path}/record, 8: /none}}\n", 1
@@ -33,20 +33,20 @@ def test_a_file_is_fetched_while_events_go_on(tmp_path: Path) -> None:
         while not fetch.is_done:
             await master.until(lambda: master.told)
             events += len(spontaneous(master))
-            told, master.told = master.told, []
-            for answer in [answer for asdu in told for answer in fetch.take(asdu)]:
-                master.send(answer)
+            received, master.told = master.told, []
+            for response in [response for asdu in received for response in fetch.take(asdu)]:
+                master.send(response)
         assert fetch.data == bytes(range(256)) * 200
         assert events > 3
         master.delay_s = lambda: 0.001
         for name in (8, 9):
             master.told.clear()
             await master.until(lambda: spontaneous(master))
-            asked_ns = now_ns()
+            requested_ns = now_ns()
             master.send(Fetch(common_address=STATION, address=0, name=name).begin())
             (back,) = await master.answer(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
             assert back.column("frq") == (0x80,), "not ready"
-            assert now_ns() - asked_ns < 300_000_000, "it does not wait for the next event"
+            assert now_ns() - requested_ns < 300_000_000, "it does not wait for the next event"
 
     served(tmp_path, work, exposed=exposed)
 
@@ -63,10 +63,10 @@ def test_a_directory_has_the_files_that_can_be_fetched(tmp_path: Path) -> None:
 
     async def work(site: ControlledSite, master: Master) -> None:
         master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
-        await master.until(lambda: sum(len(one.addresses) for one in entries(master)) == 30)
-        found = [row for one in entries(master) for row in zip(*one.columns, strict=True)]
+        await master.until(lambda: sum(len(item.addresses) for item in entries(master)) == 30)
+        rows = [row for item in entries(master) for row in zip(*item.columns, strict=True)]
         time = Zone().write(1_771_000_000 * 10**9)
-        assert found == [(n, bytes([n, 0, 0]), 0x20 if n == 30 else 0, time) for n in range(1, 31)]
+        assert rows == [(n, bytes([n, 0, 0]), 0x20 if n == 30 else 0, time) for n in range(1, 31)]
         for number in range(1, 31):
             (tmp_path / f"{number}").unlink()
         master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
@@ -74,12 +74,12 @@ def test_a_directory_has_the_files_that_can_be_fetched(tmp_path: Path) -> None:
         assert back.negative, "there is none"
 
     def entries(master: Master) -> list[Asdu]:
-        return [one for one in master.told if one.type_id == TypeId.F_DR_TA_1]
+        return [item for item in master.told if item.type_id == TypeId.F_DR_TA_1]
 
     served(tmp_path, work, exposed=exposed)
 
 
-def test_a_query_log_gets_what_its_archive_has_of_a_time(tmp_path: Path) -> None:
+def test_query_log_returns_archive_files_in_time_range(tmp_path: Path) -> None:
     folder = tmp_path / "events"
     folder.mkdir()
     for day in range(1, 6):
@@ -92,24 +92,24 @@ def test_a_query_log_gets_what_its_archive_has_of_a_time(tmp_path: Path) -> None
 
     async def work(site: ControlledSite, master: Master) -> None:
         async def fetched(name: int, *days: float) -> bytes | None:
-            """None where it is not ready."""
-            begin, end = (zone.write((1_771_000_000 + int(day * 86_400)) * 10**9) for day in days)
+            """Return the data, or None if the file is not ready."""
+            start, end = (zone.write((1_771_000_000 + int(day * 86_400)) * 10**9) for day in days)
             fetch = Fetch(common_address=STATION, address=0, name=name)
             master.told.clear()
-            master.send(fetch.begin((begin, end)))
-            async with asyncio.timeout(patience(60)):  # events go on, also where the file does not
+            master.send(fetch.begin((start, end)))
+            async with asyncio.timeout(patience(60)):  # events keep arriving even if the transfer stalls
                 while not fetch.is_done:
                     await master.until(lambda: master.told)
-                    told, master.told = master.told, []
-                    for asdu in told:
+                    received, master.told = master.told, []
+                    for asdu in received:
                         if asdu.type_id == TypeId.F_FR_NA_1 and asdu.column("frq")[0]:
                             return None
-                        for answer in fetch.take(asdu):
-                            master.send(answer)
+                        for response in fetch.take(asdu):
+                            master.send(response)
             return bytes(fetch.data)
 
         assert await fetched(3, 2, 4.5) == b"day 2\nday 3\nday 4\n"
-        for name in single:  # selected and never called: that keeps nobody out
+        for name in single:  # files that are selected but never called do not block others
             master.send(Fetch(common_address=STATION, address=0, name=name).begin())
             await master.answer(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
         assert await fetched(3, 4.5, 6) == b"day 5\n"
@@ -123,25 +123,25 @@ def test_a_query_log_gets_what_its_archive_has_of_a_time(tmp_path: Path) -> None
 
 
 @reaches("drivers.iec104.server_link.Iec104ServerLink.inbox_max")
-def test_a_file_of_a_client_is_confirmed_once_it_is_there(tmp_path: Path) -> None:
+def test_uploaded_file_is_confirmed_once_stored(tmp_path: Path) -> None:
     folder = tmp_path / "inbox"
     folder.mkdir()
 
     async def work(site: ControlledSite, master: Master) -> None:
         async def sent(name: int, data: bytes, *, announced: int | None = None) -> int:
-            """How it ended: AFQ, or FRQ where it was not called."""
+            """Upload a file and return the final AFQ, or the FRQ if it was not called."""
             master.told.clear()
             size = (len(data) if announced is None else announced).to_bytes(3, "little")
             offer = FileSender(data, segment_size=200)
             master.ask(TypeId.F_FR_NA_1, name, size, 0, cause=Cause.FILE_TRANSFER)
             while True:
-                await master.until(lambda: any(one.cause == Cause.FILE_TRANSFER for one in master.told))
-                told, master.told = master.told, []
-                for asked in [one for one in told if one.cause == Cause.FILE_TRANSFER]:
-                    last = int(asked.columns[2][0])
-                    if asked.type_id == TypeId.F_FR_NA_1 or (asked.type_id, last) in ENDS:
+                await master.until(lambda: any(item.cause == Cause.FILE_TRANSFER for item in master.told))
+                received, master.told = master.told, []
+                for request in [item for item in received if item.cause == Cause.FILE_TRANSFER]:
+                    last = int(request.columns[2][0])
+                    if request.type_id == TypeId.F_FR_NA_1 or (request.type_id, last) in ENDS:
                         return last
-                    for asdu in offer.take(asked) or ():
+                    for asdu in offer.take(request) or ():
                         master.send(asdu)
 
         data = bytes(range(256)) * 70
@@ -154,7 +154,7 @@ def test_a_file_of_a_client_is_confirmed_once_it_is_there(tmp_path: Path) -> Non
         assert await sent(8, bytes(19_998)) == AcknowledgeQualifier.FILE_REFUSED, (
             "no room beside the other one"
         )
-        assert [one.name for one in folder.iterdir()] == ["47-7"]
+        assert [path.name for path in folder.iterdir()] == ["47-7"]
         folder.rename(tmp_path / "away")
         assert await sent(7, b"newer") == AcknowledgeQualifier.FILE_REFUSED, "nowhere to put it"
 

@@ -1,4 +1,4 @@
-"""A control centre whose connections break all the time, in virtual time: it misses no event."""
+"""A control centre misses no event although its connections keep breaking (in virtual time)."""
 
 from __future__ import annotations
 
@@ -23,22 +23,22 @@ from tests.virtual_time import run
 
 pytestmark = pytest.mark.simulation
 
-CUTS = 12  # of one run
+CUTS = 12  # per run
 
 
 def counts_of(master: Master, first: int = 0) -> list[int]:
-    """What the counting register was, event by event."""
+    """Return the counting register's value in each event."""
     return [
-        one.columns[0][place]
-        for one in master.told[first:]
-        if one.cause == Cause.SPONTANEOUS
-        for place, address in enumerate(one.addresses)
+        asdu.columns[0][index]
+        for asdu in master.told[first:]
+        if asdu.cause == Cause.SPONTANEOUS
+        for index, address in enumerate(asdu.addresses)
         if address == 100
     ]
 
 
 def committed(state: Path) -> list[int]:
-    """The same, as the journal has it for the control centre."""
+    """Return the counting register's values in the control centre's journal stream."""
     return [
         int(value or 0)
         for record in dump_journal(state)
@@ -49,7 +49,7 @@ def committed(state: Path) -> list[int]:
 
 
 class Breaking:
-    """One control centre over many connections, each cut, held until a timer ends it, or stopped in order."""
+    """A control centre whose connections are cut, stalled until a timeout, or stopped cleanly."""
 
     def __init__(self, site: ControlledSite, seed: int) -> None:
         self.random = random.Random(seed)
@@ -58,48 +58,46 @@ class Breaking:
         self.master = Master(site, settings=settings)
         self.master.delay_s = lambda: self.random.choice((0.001, 0.01, 0.3, 1.5))
         self.server = f", k: {k}, t1: 4s, t2: 1s, t3: 3s"
-        self.repeatable: set[int] = set()  # events that the gateway could not know to be here
+        self.repeatable: set[int] = set()  # events whose acknowledgement did not reach the gateway
 
     async def connection(self) -> None:
-        """From STARTDT to its end."""
+        """Run one connection from STARTDT to its end."""
         master, chance = self.master, self.random
         master.is_held = False
-        begin = len(master.told)
+        first = len(master.told)
         await master.start()
         await master.rest(chance.choice((0.05, 0.5, 3.0, 8.0)))
         if chance.random() < 0.3:
             master.interrogate()
             await master.rest(chance.random())
-        how = chance.random()
-        if how < 0.2:
+        roll = chance.random()
+        if roll < 0.2:
             master.session.stop()
             master.flush()
             await master.rest(chance.random() * 2)
-        elif how < 0.4:
+        elif roll < 0.4:
             master.is_held = True
             await master.until(lambda: master.is_cut, within_s=40)
-        known = max(begin, master.acknowledged)
-        self.repeatable |= set(counts_of(master, known))
+        acknowledged = max(first, master.acknowledged)
+        self.repeatable |= set(counts_of(master, acknowledged))
         master.cut()
         await master.rest(chance.choice((0.01, 1.0, 10.0)))
 
 
 @seeds(1, of=6)
-def test_over_many_cuts_every_event_arrives_in_order_and_only_unconfirmed_ones_twice(
-    tmp_path: Path, seed: int
-) -> None:
+def test_events_arrive_in_order_and_only_unconfirmed_ones_repeat(tmp_path: Path, seed: int) -> None:
     break_it(tmp_path, seed)
 
 
 @given(st.integers(min_value=100, max_value=1 << 32))
 @settings(max_examples=1, deadline=None)
-def test_no_other_row_of_cuts_loses_an_event(seed: int) -> None:
+def test_random_cuts_lose_no_event(seed: int) -> None:
     with tempfile.TemporaryDirectory() as folder:
         break_it(Path(folder), seed)
 
 
 def break_it(folder: Path, seed: int) -> None:
-    """The gateway started twice, and in each run one broken connection after another."""
+    """Start the gateway twice and break one connection after another in each run."""
     site = ControlledSite(folder, scan="500ms")
 
     async def main() -> None:
@@ -108,7 +106,7 @@ def break_it(folder: Path, seed: int) -> None:
         path = site.config / "gateway.yaml"
         path.write_text(path.read_text().replace("listen: 10.0.0.1}", f"listen: 10.0.0.1{breaking.server}}}"))
         master = breaking.master
-        for _ in range(2):  # the gateway is started twice: what was not confirmed is in the journal
+        for _ in range(2):  # unconfirmed events survive the restart in the journal
             async with site.serving():
                 for _ in range(CUTS):
                     await breaking.connection()
@@ -118,16 +116,16 @@ def break_it(folder: Path, seed: int) -> None:
                 breaking.repeatable |= set(counts_of(master, master.acknowledged))
                 last = site.plant.counts[1]
                 master.cut()
-        kept = committed(site.state)
-        assert last - kept[-1] <= 1
+        journalled = committed(site.state)
+        assert last - journalled[-1] <= 1
         seen: set[int] = set()
         for count in counts_of(master):
             if count in seen:
                 assert count in breaking.repeatable, f"{count} was confirmed, and came again"
                 continue
-            assert count == kept[len(seen)], f"{kept[len(seen)]} is missing before {count}"
+            assert count == journalled[len(seen)], f"{journalled[len(seen)]} is missing before {count}"
             seen.add(count)
-        assert len(kept) - len(seen) <= 4, "up to the end"
+        assert len(journalled) - len(seen) <= 4, "up to the end"
 
     run(main())
 
@@ -154,14 +152,14 @@ def test_a_reload_that_changes_the_server_loses_nothing(tmp_path: Path) -> None:
                 master.cut()
                 await master.start()
             await master.rest(3)
-        found = [count for n, count in enumerate(counts_of(master)) if count not in counts_of(master)[:n]]
-        assert found == committed(site.state)[: len(found)]
-        assert len(committed(site.state)) - len(found) <= 4
+        received = [count for n, count in enumerate(counts_of(master)) if count not in counts_of(master)[:n]]
+        assert received == committed(site.state)[: len(received)]
+        assert len(committed(site.state)) - len(received) <= 4
 
     run(main())
 
 
-def test_with_a_buffer_that_spills_cuts_lose_nothing_either(tmp_path: Path) -> None:
+def test_cuts_lose_nothing_with_spill_durability(tmp_path: Path) -> None:
     site = ControlledSite(tmp_path, server=", buffer: {durability: spill}", scan="500ms")
 
     async def main() -> None:
@@ -174,9 +172,11 @@ def test_with_a_buffer_that_spills_cuts_lose_nothing_either(tmp_path: Path) -> N
                 await master.rest(3)
             await master.start()
             await master.rest(3)
-            found = list(dict.fromkeys(counts_of(master)))
-            assert found == list(range(found[0], found[-1] + 1))
-            assert site.plant.counts[1] - found[-1] <= 2
-            assert 0 < len(committed(site.state)) < len(found), "what was confirmed in time was never written"
+            received = list(dict.fromkeys(counts_of(master)))
+            assert received == list(range(received[0], received[-1] + 1))
+            assert site.plant.counts[1] - received[-1] <= 2
+            assert 0 < len(committed(site.state)) < len(received), (
+                "what was confirmed in time was never written"
+            )
 
     run(main())

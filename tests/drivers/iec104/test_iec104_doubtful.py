@@ -1,4 +1,4 @@
-"""What a station says wrongly, half, or not any more: no value stays good by it, and nothing else is lost."""
+"""Malformed, partial or missing reports: affected values lose good quality, and nothing else is lost."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ def words(caplog: pytest.LogCaptureFixture, part: str) -> list[logging.LogRecord
     [
         (ONE_TOO_MANY, "voltage", (230.5, "uncertain/stale"), "M_ME_NC_1: found 9 octets of objects"),
         (CUT_SHORT, "breaker", (True, "uncertain/stale"), "M_SP_NA_1: found 4 octets of objects"),
-        (PRIVATE, "voltage", (230.5, "uncertain/stale"), "type 200 is not known"),
+        (PRIVATE, "voltage", (230.5, "uncertain/stale"), "unknown type 200"),
     ],
 )
-def test_what_cannot_be_understood_costs_itself_alone(
+def test_undecodable_asdu_affects_only_its_own_points(
     wrong: Asdu, tag: str, doubted: object, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
-        rig.station.answers = lambda _asdu: []  # it takes its time
+        rig.station.answers = lambda _asdu: []  # a slow station
         rig.station.peer.send(wrong, Asdu(TypeId.M_IT_NA_1, 3, 3, (4001,), ((7,), (0,))))
         await asyncio.sleep(0.5)
         assert rig.shown.points[f"rtu/{tag}"] == doubted
@@ -57,7 +57,7 @@ def test_what_cannot_be_understood_costs_itself_alone(
     assert wrong.raw.hex(" ") in record.octets  # type: ignore[attr-defined]  # of `extra`
 
 
-def test_everything_is_asked_for_again_at_most_once_in_ten_minutes(caplog: pytest.LogCaptureFixture) -> None:
+def test_reinterrogation_happens_at_most_every_ten_minutes(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         for _ in range(1200):
@@ -72,7 +72,7 @@ def test_everything_is_asked_for_again_at_most_once_in_ten_minutes(caplog: pytes
     assert len(words(caplog, "cannot be understood")) <= 30
 
 
-def test_a_command_is_not_taken_for_answered_by_what_cannot_be_understood() -> None:
+def test_undecodable_asdu_does_not_confirm_a_command() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.answers = lambda asdu: [Asdu(asdu.type_id, 7, 3, raw=b"\1\0\0\1\1", count=1)]
@@ -82,7 +82,7 @@ def test_a_command_is_not_taken_for_answered_by_what_cannot_be_understood() -> N
     driven(site().replace("type: single", "type: single, write: {}"), script, station=with_values)
 
 
-def test_a_point_that_an_interrogation_leaves_out_is_not_good(caplog: pytest.LogCaptureFixture) -> None:
+def test_point_missing_from_interrogation_is_bad(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.values = [breaker(on=True, cause=GI)]
@@ -98,7 +98,7 @@ def test_a_point_that_an_interrogation_leaves_out_is_not_good(caplog: pytest.Log
         assert rig.shown.points["rtu/voltage"] == (5.0, "good"), "it is there, and in no interrogation"
 
     driven(site(), script, station=with_values)
-    (record,) = words(caplog, "does not have these points any more")
+    (record,) = words(caplog, "no longer reports these points")
     assert record.tags == "voltage (1301)"  # type: ignore[attr-defined]  # of `extra`
 
 
@@ -112,13 +112,13 @@ def refused_at_its_end(asdu: Asdu) -> list[Asdu]:
 
 
 def with_something_else(asdu: Asdu) -> list[Asdu]:
-    """The part that nobody can read may have been the voltage."""
+    """Respond with an undecodable ASDU, which might have been the voltage."""
     broken = Asdu(TypeId.M_ME_NC_1, GI, 3, raw=b"\1", count=1)
     return [confirmation(asdu), broken, confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)]
 
 
 def with_an_event(asdu: Asdu) -> list[Asdu]:
-    """It changed meanwhile, and is not told of twice."""
+    """Report the voltage as an event only, because it changed meanwhile."""
     return [confirmation(asdu), voltage(230.5), confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)]
 
 
@@ -129,10 +129,11 @@ def refused(asdu: Asdu) -> list[Asdu]:
 @pytest.mark.parametrize(
     "answer", [without_an_end, refused_at_its_end, with_something_else, with_an_event, refused]
 )
-def test_what_is_not_in_half_an_interrogation_is_not_missing(answer: object) -> None:
+def test_incomplete_interrogation_does_not_mark_points_missing(answer: object) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
-        rig.station.answers = lambda asdu: answer(asdu) if asdu.type_id == TypeId.C_IC_NA_1 else []  # type: ignore[operator]  # by name
+        # by name
+        rig.station.answers = lambda asdu: answer(asdu) if asdu.type_id == TypeId.C_IC_NA_1 else []  # type: ignore[operator]
         await asyncio.sleep(3700)
         assert len(rig.station.asked) > 1
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
@@ -140,15 +141,15 @@ def test_what_is_not_in_half_an_interrogation_is_not_missing(answer: object) -> 
     driven(site(), script, station=with_values)
 
 
-def test_groups_have_points_of_their_own() -> None:
+def test_missing_points_are_tracked_per_group() -> None:
     station = Station()
     members = {22: [breaker(on=True, cause=22)], 25: [voltage(230.5, cause=25)]}
 
-    def answers(asdu: Asdu) -> list[Asdu]:
+    def respond(asdu: Asdu) -> list[Asdu]:
         end = confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)
         return [confirmation(asdu), *members[asdu.column("qoi")[0]], end]
 
-    station.answers = answers
+    station.answers = respond
 
     async def script(rig: Rig) -> None:
         await started(rig)
@@ -162,7 +163,7 @@ def test_groups_have_points_of_their_own() -> None:
     driven(site(device="interrogation: {groups: [2, 5]}"), script, station=lambda: station)
 
 
-def test_after_a_loss_nothing_is_called_lost_that_was_only_not_told() -> None:
+def test_never_reported_point_is_not_marked_lost_after_reconnect() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.network.wire.reset()
@@ -177,7 +178,7 @@ def test_after_a_loss_nothing_is_called_lost_that_was_only_not_told() -> None:
     driven(site(), script, station=with_values)
 
 
-def test_objects_that_no_tag_has_are_named_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_unmapped_objects_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
 
     async def script(rig: Rig) -> None:
@@ -189,14 +190,14 @@ def test_objects_that_no_tag_has_are_named_once(caplog: pytest.LogCaptureFixture
         assert rig.shown.points["rtu/breaker"] == (True, "good"), "the one among them that has"
 
     driven(site(), script)
-    (record,) = words(caplog, "points that no tag has")
+    (record,) = words(caplog, "points that are not mapped to a tag")
     assert record.addresses == "7-8, 99, 2000"  # type: ignore[attr-defined]  # of `extra`
 
 
 OTHER = "  other: {link: line, common_address: 4, tags: {a: {at: 1, type: single}}}\n"
 
 
-def test_one_of_several_stations_that_falls_silent_is_bad_as_a_whole() -> None:
+def test_unresponsive_station_among_several_turns_all_its_points_bad() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.answers = lambda asdu: (
@@ -214,25 +215,25 @@ def test_one_of_several_stations_that_falls_silent_is_bad_as_a_whole() -> None:
     driven(site() + OTHER, script, station=with_values)
 
 
-def test_a_connection_on_which_nobody_answers_any_more_is_replaced_once() -> None:
+def test_unresponsive_connection_is_replaced_once() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         first = rig.station.network.wire
-        answers, rig.station.answers = rig.station.answers, lambda _asdu: []  # test frames are confirmed
+        respond, rig.station.answers = rig.station.answers, lambda _asdu: []  # test frames are confirmed
         await asyncio.sleep(3600 + 120)
         assert len(rig.station.network.wires) == 2
         assert not first.is_open
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
         await asyncio.sleep(3600)
         assert len(rig.station.network.wires) == 2, "a new one did not help"
-        rig.station.answers = answers
+        rig.station.answers = respond
         await asyncio.sleep(70)
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
 
     driven(site(), script, station=with_values)
 
 
-def test_a_station_address_that_is_not_there_any_more_is_bad_as_a_whole() -> None:
+def test_unknown_common_address_turns_all_points_bad() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.answers = lambda asdu: [
@@ -244,7 +245,7 @@ def test_a_station_address_that_is_not_there_any_more_is_bad_as_a_whole() -> Non
     driven(site(), script, station=with_values)
 
 
-def test_a_station_that_closes_when_idle_is_good_while_it_takes_the_next_connection() -> None:
+def test_idle_close_keeps_quality_good_while_reconnects_succeed() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         for _ in range(5):
@@ -262,7 +263,7 @@ def test_a_station_that_closes_when_idle_is_good_while_it_takes_the_next_connect
     driven(site(), script, station=with_values)
 
 
-def test_a_station_that_falls_silent_in_the_middle_of_its_answer_is_soon_bad_as_a_whole() -> None:
+def test_stall_during_interrogation_soon_turns_all_points_bad() -> None:
     async def script(rig: Rig) -> None:
         def half(asdu: Asdu) -> list[Asdu]:
             asyncio.get_running_loop().call_later(0.1, setattr, rig.station.network.wire, "is_stalled", True)

@@ -1,4 +1,4 @@
-"""The controlling station as a driver: what it asks, shows and acknowledges."""
+"""The controlling station driver: requests, published values and acknowledgements."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ UTC = Zone("UTC")
 DAY_NS = 86_400_000_000_000
 
 
-def test_at_its_start_it_asks_for_everything() -> None:
+def test_general_interrogation_at_start() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         assert rig.station.names() == ["C_IC_NA_1"]
@@ -49,13 +49,13 @@ def test_events_have_their_time_and_quality() -> None:
     driven(site(), script)
 
 
-def test_short_and_doubtful_times() -> None:
+def test_short_and_invalid_time_tags() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         wall_ns = rig.clock.wall_ns()
         short = UTC.write(wall_ns, q.CLOCK_NOT_SYNCHRONISED)[
             :3
-        ]  # milliseconds and minute stand first in both
+        ]  # both formats start with milliseconds and minute
         none = b"\xff" * 7
         rig.station.peer.send(
             Asdu(TypeId.M_SP_TA_1, Cause.SPONTANEOUS, 3, (1,), ((1,), (short,))),
@@ -69,7 +69,7 @@ def test_short_and_doubtful_times() -> None:
     driven(site(), script)
 
 
-def test_a_value_in_front_of_the_confirmation_of_startdt_is_kept() -> None:
+def test_value_before_startdt_confirmation_is_kept() -> None:
     station = Station()
     station.delay_s = 1.0
 
@@ -82,7 +82,7 @@ def test_a_value_in_front_of_the_confirmation_of_startdt_is_kept() -> None:
     driven(site(), script, station=lambda: station)
 
 
-def test_a_station_that_answers_without_a_confirmation_is_understood(
+def test_interrogation_response_without_confirmation_is_accepted(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -106,7 +106,7 @@ def test_several_frames_of_one_segment_are_one_batch() -> None:
     driven(site(), script)
 
 
-def test_what_is_out_of_its_range_is_said_so() -> None:
+def test_out_of_range_value_is_uncertain() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.peer.send(voltage(501.0))
@@ -126,7 +126,7 @@ def test_an_interrogation_never_overwrites_a_newer_event() -> None:
         old = [breaker(on=False, cause=by), voltage(1.0, cause=by)]
         return [
             confirmation(asdu),
-            breaker(on=True),  # it changed while the interrogation was under way
+            breaker(on=True),  # changed during the interrogation
             *old,
             confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION),
         ]
@@ -140,7 +140,7 @@ def test_an_interrogation_never_overwrites_a_newer_event() -> None:
     driven(site(), script, station=lambda: station)
 
 
-def test_what_was_read_is_newer_than_an_event_before_it() -> None:
+def test_read_response_overrides_earlier_event() -> None:
     async def script(rig: Rig) -> None:
         rig.station.answers = lambda asdu: [
             confirmation(asdu), breaker(on=True), breaker(on=False, cause=Cause.REQUEST),
@@ -151,11 +151,11 @@ def test_what_was_read_is_newer_than_an_event_before_it() -> None:
     driven(site(), script)
 
 
-def test_after_what_the_station_had_kept_it_asks_once_more() -> None:
+def test_interrogates_again_after_buffered_events() -> None:
     async def script(rig: Rig) -> None:
         old = UTC.write(rig.clock.wall_ns() - DAY_NS)
-        kept = Asdu(TypeId.M_SP_TB_1, Cause.SPONTANEOUS, 3, (1,), ((0,), (old,)))
-        first = [kept]
+        buffered = Asdu(TypeId.M_SP_TB_1, Cause.SPONTANEOUS, 3, (1,), ((0,), (old,)))
+        first = [buffered]
         rig.station.answers = lambda asdu: [*[first.pop() for _ in first[:]], *rig.station.confirm(asdu)]
         await asyncio.sleep(5)
         assert rig.station.names() == ["C_IC_NA_1", "C_IC_NA_1"]
@@ -168,18 +168,21 @@ def test_after_what_the_station_had_kept_it_asks_once_more() -> None:
 def test_one_late_event_among_new_ones_is_noticed() -> None:
     async def script(rig: Rig) -> None:
         wall_ns = rig.clock.wall_ns()
-        kept = [
+        buffered = [
             Asdu(TypeId.M_SP_TB_1, Cause.SPONTANEOUS, 3, (1,), ((0,), (UTC.write(at_ns),)))
             for at_ns in (wall_ns - DAY_NS, wall_ns)
         ]
-        rig.station.answers = lambda asdu: [*[kept.pop(0) for _ in kept[:]], *rig.station.confirm(asdu)]
+        rig.station.answers = lambda asdu: [
+            *[buffered.pop(0) for _ in buffered[:]],
+            *rig.station.confirm(asdu),
+        ]
         await asyncio.sleep(5)
         assert rig.station.names() == ["C_IC_NA_1", "C_IC_NA_1"]
 
     driven(site(), script, station=with_values)
 
 
-def test_many_stations_behind_one_address_are_all_asked() -> None:
+def test_all_stations_on_a_link_are_interrogated() -> None:
     more = "".join(
         f"  s{number}: {{link: line, common_address: {number}, tags: {{a: {{at: 1, type: single}}}}}}\n"
         for number in range(10, 60)
@@ -194,7 +197,7 @@ def test_many_stations_behind_one_address_are_all_asked() -> None:
     driven(site() + more, script)
 
 
-def test_it_asks_again_by_the_clock_and_after_an_initialisation() -> None:
+def test_interrogates_periodically_and_after_initialisation() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         await asyncio.sleep(3601)
@@ -206,7 +209,7 @@ def test_it_asks_again_by_the_clock_and_after_an_initialisation() -> None:
     driven(site(), script)
 
 
-def test_groups_are_asked_for_one_after_the_other() -> None:
+def test_groups_are_interrogated_in_sequence() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         assert [asdu.column("qoi") for _at, asdu in rig.station.asked] == [(22,), (25,)]
@@ -218,10 +221,10 @@ def test_counters_are_frozen_and_read_on_the_quarter_of_an_hour() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         await asyncio.sleep(1800)
-        asked = [(at, asdu) for at, asdu in rig.station.asked if asdu.type_id == TypeId.C_CI_NA_1]
-        assert [asdu.column("qcc")[0] for _at, asdu in asked] == [0x45, 0x05] * 2
-        wall_ns = [at * 1_000_000 + rig.clock.wall_ns() - asyncio_ns() for at, _asdu in asked[::2]]
-        assert all(one % (900 * 10**9) < 10**9 for one in wall_ns)
+        requests = [(at, asdu) for at, asdu in rig.station.asked if asdu.type_id == TypeId.C_CI_NA_1]
+        assert [asdu.column("qcc")[0] for _at, asdu in requests] == [0x45, 0x05] * 2
+        wall_ns = [at * 1_000_000 + rig.clock.wall_ns() - asyncio_ns() for at, _asdu in requests[::2]]
+        assert all(time_ns % (900 * 10**9) < 10**9 for time_ns in wall_ns)
 
     def asyncio_ns() -> int:
         return int(asyncio.get_running_loop().time() * 1e9) - 1000 * 10**9
@@ -229,7 +232,7 @@ def test_counters_are_frozen_and_read_on_the_quarter_of_an_hour() -> None:
     driven(site(device="counters: {every: 15m, freeze: freeze}"), script)
 
 
-def test_the_clock_is_set_and_never_while_ours_is_not_synchronised(caplog: pytest.LogCaptureFixture) -> None:
+def test_station_clock_is_set_only_while_gateway_is_synchronised(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         rig.clock.synchronised = False
         await started(rig)
@@ -244,10 +247,10 @@ def test_the_clock_is_set_and_never_while_ours_is_not_synchronised(caplog: pytes
 
     with caplog.at_level(logging.WARNING):
         driven(site(device="clock: {every: 1m}"), script, station=with_values)
-    assert [record.message for record in caplog.records] == ["station's clock is not set"]
+    assert [record.message for record in caplog.records] == ["station clock was not set"]
 
 
-def test_a_refused_interrogation_shows_and_is_asked_again() -> None:
+def test_rejected_interrogation_is_reported_and_retried() -> None:
     async def script(rig: Rig) -> None:
         rig.station.answers = lambda asdu: [
             confirmation(asdu, negative=True, cause=Cause.UNKNOWN_COMMON_ADDRESS)
@@ -255,7 +258,7 @@ def test_a_refused_interrogation_shows_and_is_asked_again() -> None:
         await started(rig)
         station = rig.driver.devices["rtu"]
         assert (station.state, station.reason) == (
-            "degraded", "interrogation: unknown common address: see common_address at the device",
+            "degraded", "interrogation: unknown common address: check the device's common_address",
         )  # fmt: skip
         rig.station.answers = rig.station.confirm
         await asyncio.sleep(61)
@@ -264,17 +267,17 @@ def test_a_refused_interrogation_shows_and_is_asked_again() -> None:
     driven(site(), script)
 
 
-def test_an_interrogation_without_an_end_is_asked_again() -> None:
+def test_unterminated_interrogation_is_retried() -> None:
     async def script(rig: Rig) -> None:
         rig.station.answers = lambda asdu: [confirmation(asdu)]
         await started(rig)
         await asyncio.sleep(61)
-        assert rig.driver.devices["rtu"].reason == "interrogation: no termination in time"
+        assert rig.driver.devices["rtu"].reason == "interrogation: timed out waiting for termination"
 
     driven(site(), script)
 
 
-def test_another_type_than_the_tags_makes_it_bad(caplog: pytest.LogCaptureFixture) -> None:
+def test_type_mismatch_makes_tag_bad(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         for _ in range(3):
@@ -283,17 +286,18 @@ def test_another_type_than_the_tags_makes_it_bad(caplog: pytest.LogCaptureFixtur
         assert rig.shown.of("voltage") == [(None, "bad/config-fault")]
 
     driven(site(), script)
-    (record,) = [record for record in caplog.records if "another type" in record.message]
-    assert (record.found, record.expected) == ("M_ME_NB_1", "float")  # type: ignore[attr-defined]  # of `extra`
+    (record,) = [record for record in caplog.records if "does not match the tag" in record.message]
+    # of `extra`
+    assert (record.found, record.expected) == ("M_ME_NB_1", "float")  # type: ignore[attr-defined]
 
 
-def test_objects_and_stations_that_nobody_has_are_told_of_and_acknowledged(
+def test_unmapped_objects_and_stations_are_logged_and_acknowledged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
-        stranger = Asdu(TypeId.M_SP_NA_1, Cause.SPONTANEOUS, 3, (99,), ((1,),))
-        rig.station.peer.send(stranger, voltage(1.0, ca=4), Asdu(200, 3, 3, raw=b"xyz", count=1))
+        unmapped = Asdu(TypeId.M_SP_NA_1, Cause.SPONTANEOUS, 3, (99,), ((1,),))
+        rig.station.peer.send(unmapped, voltage(1.0, ca=4), Asdu(200, 3, 3, raw=b"xyz", count=1))
         rig.station.peer.send(voltage(2.0, ca=4))
         await asyncio.sleep(15)
         assert rig.driver.stations[3].intake.unmapped.count == 1
@@ -301,25 +305,25 @@ def test_objects_and_stations_that_nobody_has_are_told_of_and_acknowledged(
         assert rig.station.peer.session.in_flight == 0
 
     driven(site(), script)
-    (record,) = [record for record in caplog.records if "no device is for" in record.message]
+    (record,) = [record for record in caplog.records if "not configured as a device" in record.message]
     assert record.common_address == 4  # type: ignore[attr-defined]  # of `extra`
 
 
-def test_tags_that_an_interrogation_lacks_are_named_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_tags_missing_from_interrogation_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         rig.station.values = [breaker(on=True, cause=Cause.INTERROGATED_BY_STATION)]
         await started(rig)
-        await asyncio.sleep(3601)  # asked again
+        await asyncio.sleep(3601)  # a second interrogation
 
     driven(site(), script)
-    (record,) = [record for record in caplog.records if "without some of its tags" in record.message]
+    (record,) = [record for record in caplog.records if "some tags are missing" in record.message]
     assert record.tags == "voltage (1301)"  # type: ignore[attr-defined]  # of `extra`; counters are in none
 
 
-def test_nothing_is_said_where_an_interrogation_has_every_tag(caplog: pytest.LogCaptureFixture) -> None:
+def test_no_warning_if_interrogation_has_every_tag(caplog: pytest.LogCaptureFixture) -> None:
     driven(site(), started, station=with_values)
 
-    async def script(rig: Rig) -> None:  # some stations leave out what they send in a period
+    async def script(rig: Rig) -> None:  # some stations omit values that they send periodically
         rig.station.values = [voltage(1.0, cause=Cause.PERIODIC), breaker(on=True, cause=20)]
         await started(rig)
 
@@ -327,7 +331,7 @@ def test_nothing_is_said_where_an_interrogation_has_every_tag(caplog: pytest.Log
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
 
 
-def test_periodic_values_are_repeated_only_where_they_moved() -> None:
+def test_deadband_applies_to_periodic_values() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         for value in (100.0, 100.5, 101.5, 101.0):
@@ -362,7 +366,7 @@ def test_frames_are_acknowledged_when_the_journal_has_them() -> None:
     driven(site(), script, shown=Shown(commits=False))
 
 
-def test_a_journal_that_does_not_follow_stops_the_data_and_loses_nothing(
+def test_slow_journal_stops_data_transfer_and_loses_nothing(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -384,7 +388,7 @@ def test_a_journal_that_does_not_follow_stops_the_data_and_loses_nothing(
     assert levels.count(logging.ERROR) == 1
 
 
-def test_while_storage_pushes_back_values_wait_and_the_link_lives() -> None:
+def test_storage_backpressure_delays_values_and_keeps_the_link() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.shown.blocked = True
@@ -396,9 +400,9 @@ def test_while_storage_pushes_back_values_wait_and_the_link_lives() -> None:
         assert rig.shown.of("voltage") == [(float(number), "good") for number in range(5)]
         rig.shown.blocked = True
         rig.station.peer.send(voltage(5.0))
-        await asyncio.sleep(60)  # past t2 and t1: the station gave up, and keeps the value
-        kept = rig.station.peers[rig.station.network.wires[0]].lost()
-        assert kept[-1] == voltage(5.0)
+        await asyncio.sleep(60)  # past t2 and t1: the station has timed out and keeps the value
+        unacknowledged = rig.station.peers[rig.station.network.wires[0]].lost()
+        assert unacknowledged[-1] == voltage(5.0)
         rig.shown.blocked = False
         await asyncio.sleep(5)
         assert rig.driver.offline_reason("rtu") == ""
@@ -406,7 +410,7 @@ def test_while_storage_pushes_back_values_wait_and_the_link_lives() -> None:
     driven(site(), script)
 
 
-def test_acknowledged_on_receipt_a_station_never_waits_for_the_disk() -> None:
+def test_acknowledge_on_receipt_never_waits_for_the_disk() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.shown.batches.clear()
@@ -414,10 +418,10 @@ def test_acknowledged_on_receipt_a_station_never_waits_for_the_disk() -> None:
         for number in range(0, 60, 6):
             rig.station.peer.send(*[voltage(float(number + more)) for more in range(6)])
             await asyncio.sleep(0.0002)
-        rig.station.network.wire.reset()  # what was acknowledged is not lost with its link
+        rig.station.network.wire.reset()  # acknowledged values survive the loss of the link
         await asyncio.sleep(0.1)
         confirmed = [event for event in rig.station.events if isinstance(event, Confirmed)]
-        acknowledged = sum(len(event.tokens) for event in confirmed) - 2  # answers to the interrogation
+        acknowledged = sum(len(event.tokens) for event in confirmed) - 2  # responses to the interrogation
         assert acknowledged > 40
         assert rig.shown.of("voltage")[:60] == [(float(number), "good") for number in range(60)]
         assert len(rig.shown.batches) < 8, "what comes within a millisecond is put away together"
@@ -425,7 +429,7 @@ def test_acknowledged_on_receipt_a_station_never_waits_for_the_disk() -> None:
     driven(site("acknowledge: received"), script, shown=Shown(commits=False))
 
 
-def test_acknowledged_on_receipt_is_nothing_that_storage_does_not_take() -> None:
+def test_acknowledge_on_receipt_waits_while_storage_is_blocked() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.shown.blocked = True
@@ -440,7 +444,7 @@ def test_acknowledged_on_receipt_is_nothing_that_storage_does_not_take() -> None
     driven(site("acknowledge: received"), script, shown=Shown(commits=False))
 
 
-def test_a_station_is_interrogated_at_once_where_somebody_wants_to_know() -> None:
+def test_read_now_interrogates_immediately() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.driver.read_now("rtu")

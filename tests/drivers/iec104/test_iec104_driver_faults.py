@@ -18,7 +18,7 @@ from tests.drivers.iec104.plant import Rig, Station, driven
 # --- loss and redundancy -------------------------------------------------------------------------------
 
 
-def test_a_lost_link_makes_every_value_bad_and_its_return_good() -> None:
+def test_values_are_bad_while_link_is_down_and_recover() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.network.is_listening = False
@@ -33,7 +33,7 @@ def test_a_lost_link_makes_every_value_bad_and_its_return_good() -> None:
     driven(site(), script, station=with_values)
 
 
-def test_a_station_that_was_never_there_shows() -> None:
+def test_unreachable_station_has_bad_values() -> None:
     async def script(rig: Rig) -> None:
         rig.station.network.is_listening = False
         await asyncio.sleep(10)
@@ -43,7 +43,7 @@ def test_a_station_that_was_never_there_shows() -> None:
     driven(site(), script)
 
 
-def test_a_silent_station_is_dropped_after_t1() -> None:
+def test_unresponsive_station_is_dropped_after_t1() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.network.wire.is_stalled = True  # nothing reaches it
@@ -53,8 +53,8 @@ def test_a_silent_station_is_dropped_after_t1() -> None:
     driven(site(), script)
 
 
-def test_a_station_that_gave_the_data_to_somebody_else_is_noticed() -> None:
-    """As lib60870 does it: no word of it, test frames are confirmed, an S frame ends the connection."""
+def test_silent_switchover_to_another_master_is_detected() -> None:
+    """Like lib60870: no notification, test frames are confirmed, and an S frame ends the connection."""
 
     async def script(rig: Rig) -> None:
         await started(rig)
@@ -69,9 +69,9 @@ def test_a_station_that_gave_the_data_to_somebody_else_is_noticed() -> None:
 def test_another_connection_takes_over_without_a_bad_value() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
-        await asyncio.sleep(50)  # test frames on the one that stands by
+        await asyncio.sleep(50)  # test frames on the standby connection
         first, second = rig.station.network.wires
-        assert [rig.station.peers[one].session.state.value for one in (first, second)] == [
+        assert [rig.station.peers[wire].session.state.value for wire in (first, second)] == [
             "started",
             "stopped",
         ]
@@ -81,14 +81,14 @@ def test_another_connection_takes_over_without_a_bad_value() -> None:
         rig.station.peers[second].send(voltage(7.0))
         await asyncio.sleep(50)
         assert rig.shown.of("voltage") == [(230.5, "good"), (230.5, "good"), (7.0, "good")]
-        assert len(rig.station.network.wires) == 3  # the first one is back, and stands by
+        assert len(rig.station.network.wires) == 3  # the first has reconnected as standby
         third = rig.station.peers[rig.station.network.wires[2]]
         assert third.session.state.value == "stopped"
 
     driven(site(link="standby: [10.0.0.6]"), script, station=with_values)
 
 
-def test_without_another_connection_in_time_every_value_is_bad() -> None:
+def test_values_are_bad_if_failover_times_out() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         await asyncio.sleep(1)
@@ -101,7 +101,7 @@ def test_without_another_connection_in_time_every_value_is_bad() -> None:
     driven(site(link="standby: [10.0.0.6]"), script, station=with_values)
 
 
-def test_a_station_that_breaks_the_protocol_is_dropped_and_what_it_said_before_counts() -> None:
+def test_protocol_error_drops_connection_but_keeps_earlier_values() -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         peer = rig.station.peer
@@ -114,9 +114,9 @@ def test_a_station_that_breaks_the_protocol_is_dropped_and_what_it_said_before_c
     driven(site(), script)
 
 
-def test_a_small_window_of_the_station_is_enough() -> None:
+def test_small_station_window_does_not_stall() -> None:
     station = Station()
-    station.settings = Settings(k=3)  # and we acknowledge 8 at once, as a rule
+    station.settings = Settings(k=3)  # the driver normally acknowledges 8 frames at a time
 
     async def script(rig: Rig) -> None:
         await started(rig)
@@ -127,7 +127,7 @@ def test_a_small_window_of_the_station_is_enough() -> None:
     driven(site(), script, station=lambda: station)
 
 
-def test_frames_can_be_looked_at() -> None:
+def test_frames_can_be_inspected() -> None:
     async def script(rig: Rig) -> None:
         rig.driver.frames.watch(rig.clock.monotonic_ns(), 60 * 10**9)
         await started(rig)
@@ -141,14 +141,14 @@ def test_frames_can_be_looked_at() -> None:
     driven(site(), script)
 
 
-# --- what else a station may do to us ----------------------------------------------------------------------
+# --- other station misbehaviour ---
 
 
-def test_a_station_that_takes_connections_and_ends_them_is_tried_less_and_less(
+def test_backs_off_from_station_that_closes_each_connection(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     station = Station()
-    station.delay_s = 1.0  # it never comes to STARTDT con
+    station.delay_s = 1.0  # STARTDT con never arrives
 
     async def script(rig: Rig) -> None:
         network = rig.station.network
@@ -159,7 +159,7 @@ def test_a_station_that_takes_connections_and_ends_them_is_tried_less_and_less(
                 if wire.is_open:
                     wire.close_by_peer()
             await asyncio.sleep(0.05)
-        assert 8 <= len(network.wires) <= 25  # 1 s, doubled to a minute
+        assert 8 <= len(network.wires) <= 25  # 1 s, doubling up to a minute
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
 
     driven(site(), script, station=lambda: station)
@@ -173,17 +173,17 @@ def test_a_flood_ends_the_connection_before_it_fills_the_memory() -> None:
         wire = rig.station.network.wire
         asdu = Codec().encode(voltage(1.0))
         first = rig.station.peer.session.counters.i_sent
-        for begin in range(0, 40_000, 1000):  # it waits for no acknowledgement
-            numbers = range(first + begin, first + begin + 1000)
+        for offset in range(0, 40_000, 1000):  # the station ignores acknowledgements
+            numbers = range(first + offset, first + offset + 1000)
             wire.feed(b"".join([i_frame(number % 32_768, 1, asdu) for number in numbers]))
             await asyncio.sleep(0)
             if not wire.is_open:
                 break
         await asyncio.sleep(0.1)
-        assert begin < 33_000
-        assert "32767 are not acknowledged" in rig.driver.endpoint.last_error
-        (held,) = [level for level in rig.driver.levels() if level.bound.noun == "iec104_held"]
-        assert held.depth == 0
+        assert offset < 33_000
+        assert "32767 frames are already unacknowledged" in rig.driver.endpoint.last_error
+        (queue,) = [level for level in rig.driver.levels() if level.bound.noun == "iec104_held"]
+        assert queue.depth == 0
         rig.shown.blocked = False
 
     driven(site(), script)
@@ -196,10 +196,10 @@ def test_a_flood_ends_the_connection_before_it_fills_the_memory() -> None:
         (b"\x68\x03\x01\x00\x00", "found length 3, expected 4 at least"),
         (i_frame(9, 0, b"\x01\x00\x03\x00\x03\x00"), "N(S): found 9, expected 2"),
         (i_frame(2, 9, b"\x01\x00\x03\x00\x03\x00"), "N(R): found 9"),
-        (b"\x68\x04\x07\x00\x00\x00", "found STARTDT_ACT of the controlled station"),
+        (b"\x68\x04\x07\x00\x00\x00", "found STARTDT_ACT from the controlled station"),
     ],
 )  # fmt: skip
-def test_what_breaks_the_protocol_ends_the_connection_with_its_reason(octets: bytes, reason: str) -> None:
+def test_protocol_error_ends_connection_with_its_reason(octets: bytes, reason: str) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
         rig.station.network.wire.feed(octets)
@@ -213,33 +213,33 @@ def test_what_breaks_the_protocol_ends_the_connection_with_its_reason(octets: by
 
 
 class Misnumbering(Station):
-    """Confirms the start, and sends a frame with a wrong number in the same segment."""
+    """Confirms STARTDT and sends a frame with a wrong sequence number in the same segment."""
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
         if data == u_frame(Function.STARTDT_ACT):
             wire.feed(u_frame(Function.STARTDT_CON) + i_frame(5, 0, Codec().encode(voltage(7.0))))
 
 
-def test_a_link_that_ends_as_it_begins_says_why(caplog: pytest.LogCaptureFixture) -> None:
-    why = "N(S): found 5, expected 0"
+def test_link_that_fails_at_start_reports_the_reason(caplog: pytest.LogCaptureFixture) -> None:
+    reason = "N(S): found 5, expected 0"
 
     async def script(rig: Rig) -> None:
-        await until(lambda: bool(rig.driver.offline_reason("rtu").startswith(why)))
-        assert rig.driver.ask(voltage(1.0)).startswith(f"link line is down: {why}")
+        await until(lambda: bool(rig.driver.offline_reason("rtu").startswith(reason)))
+        assert rig.driver.ask(voltage(1.0)).startswith(f"link line is down: {reason}")
         await asyncio.sleep(60)
-        said = {record.message for record in caplog.records if record.levelname == "WARNING"}
-        assert said == {"link is down, trying again until it is back"}, "and nothing of the station"
+        messages = {record.message for record in caplog.records if record.levelname == "WARNING"}
+        assert messages == {"link is down, reconnecting"}, "and nothing of the station"
 
     driven(site(), script, station=Misnumbering)
 
 
-def test_a_connection_without_data_transfer_says_what_is_missing() -> None:
+def test_connection_without_data_transfer_reports_missing_startdt() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5)
         assert "STARTDT" in rig.driver.offline_reason("rtu")
 
     class Silent(Station):
         def _on_data(self, wire: Wire, data: bytes) -> None:
-            """It takes the connection, and that is all."""
+            """Accept the connection and send nothing."""
 
     driven(site(), script, station=Silent)

@@ -1,4 +1,4 @@
-"""The driver with a real journal in front of c104 (lib60870-C): every type, commands, and 20,000 values."""
+"""The driver with a real journal against c104 (lib60870-C): every type, commands, and 20,000 values."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tests.patience import patience
 from tests.peers import require
 
 VALUES = 20_000
-AT_ONCE = 500  # the peer's own queue drops in silence when it is full
+AT_ONCE = 500  # the peer's queue silently drops values when full
 PATIENCE_S = 15.0
 WHEN_NS = int(datetime.datetime(2026, 3, 4, 5, 6, 7, 890_000, tzinfo=datetime.UTC).timestamp() * 1000) * 10**6
 
@@ -70,7 +70,7 @@ devices:
 
 
 class Trusted(SystemClock):
-    """Synchronised, whatever this machine says of itself."""
+    """A clock that always reports being synchronised."""
 
     def is_synchronised(self) -> bool:
         return True
@@ -107,7 +107,7 @@ class Plant:
         self.hub = Hub(
             clock=clock, journal=self.store, epoch=self.store.epoch, image=image, set_alarm=lambda _ns: None
         )
-        self.hub.connect([(one, ()) for one in history_streams(site, compiled.layouts)], image)
+        self.hub.connect([(stream, ()) for stream in history_streams(site, compiled.layouts)], image)
         self.driver: Iec104Driver = make_driver(compiled.links["line"], sink=self.hub, clock=clock)
         self.clock = clock
 
@@ -133,40 +133,42 @@ class Plant:
         return result.outcome, result.reason
 
     def recorded(self, tag: str) -> list[Value]:
-        """What the journal has of it, in order."""
+        """Return the tag's values in the journal, in order."""
         filesystem = RealFileSystem()
-        found: list[Value] = []
+        values: list[Value] = []
         for view in look(journal_directory(self.state), filesystem):
             for record in view.records(filesystem):
-                found += [value for point, value, _, _ in record.batch.rows() if point.tag == tag]
-        return found
+                values += [value for point, value, _, _ in record.batch.rows() if point.tag == tag]
+        return values
 
 
 @contextlib.asynccontextmanager
 async def plant(folder: Path) -> AsyncIterator[tuple[Plant, Peer]]:
     port = free_port()
     async with c104("server", port) as peer:
-        found = Plant(folder, port)
-        task = asyncio.create_task(found.driver.run())
+        gateway = Plant(folder, port)
+        task = asyncio.create_task(gateway.driver.run())
         try:
-            yield found, peer
+            yield gateway, peer
         finally:
             task.cancel()
             await asyncio.wait([task])
-            found.store.close()
+            gateway.store.close()
 
 
 @pytest.mark.interop
-def test_every_type_of_c104_is_shown_and_its_commands_are_carried_out(tmp_path: Path) -> None:
+def test_every_c104_type_is_published_and_commands_are_executed(tmp_path: Path) -> None:
     require("c104")
 
     async def body() -> None:
         async with plant(tmp_path) as (gateway, peer):
             await gateway.until(lambda: gateway.driver.devices["rtu"].state == "ok")
             await gateway.until(lambda: gateway.shown("me-c") == (None, "bad/invalid+substituted"))
-            await peer.until(lambda: any("clock" in one for one in peer.said))
-            (said,) = [one["clock"] for one in peer.said if "clock" in one]
-            ahead = datetime.datetime.now(datetime.UTC) - datetime.datetime.fromisoformat(said + "+00:00")
+            await peer.until(lambda: any("clock" in record for record in peer.said))
+            (clock_text,) = [record["clock"] for record in peer.said if "clock" in record]
+            ahead = datetime.datetime.now(datetime.UTC) - datetime.datetime.fromisoformat(
+                clock_text + "+00:00"
+            )
             assert abs(ahead.total_seconds()) < PATIENCE_S
 
             peer.order("good")
@@ -187,11 +189,11 @@ def test_every_type_of_c104_is_shown_and_its_commands_are_carried_out(tmp_path: 
             assert await gateway.command("switch", value=True) == (Outcome.SENT, "")
             outcome, reason = await gateway.command("refusing", value=True)
             assert outcome is Outcome.REJECTED
-            assert reason.startswith("the station refuses it")
+            assert reason.startswith("the station rejected the command")
             assert await gateway.command("careful", 2) == (Outcome.SENT, "")
             assert await gateway.command("level", 1.5) == (Outcome.SENT, "")
-            selects = [one["select"] for one in peer.said if one.get("address") == 2998]
-            assert selects == [False]  # it confirms the selection by itself, and tells of the execution
+            selects = [record["select"] for record in peer.said if record.get("address") == 2998]
+            assert selects == [False]  # c104 confirms the select automatically and reports only the execute
 
     asyncio.run(body())
 
@@ -200,7 +202,7 @@ def test_every_type_of_c104_is_shown_and_its_commands_are_carried_out(tmp_path: 
 @pytest.mark.long
 def test_20000_spontaneous_values_of_c104_are_in_the_journal_once_and_in_order(tmp_path: Path) -> None:
     require("c104")
-    found: list[Value] = []
+    recorded: list[Value] = []
 
     async def body() -> None:
         async with plant(tmp_path) as (gateway, peer):
@@ -210,11 +212,12 @@ def test_20000_spontaneous_values_of_c104_are_in_the_journal_once_and_in_order(t
             before = gateway.driver.points_read
             for start in range(0, VALUES, AT_ONCE):
                 peer.order(f"count {AT_ONCE}")
-                await gateway.until(lambda: gateway.driver.points_read >= before + start + AT_ONCE)  # noqa: B023 - awaited here
-            # The end of the first interrogation may have been among those that were counted.
+                # awaited here
+                await gateway.until(lambda: gateway.driver.points_read >= before + start + AT_ONCE)  # noqa: B023
+            # The count may include the end of the first interrogation.
             await gateway.until(lambda: gateway.shown("me-c") == (AT_ONCE - 1, "good"))
-        found.extend(gateway.recorded("me-c"))
+        recorded.extend(gateway.recorded("me-c"))
 
     asyncio.run(body())
-    counted = [value for value in found if value is not None]
+    counted = [value for value in recorded if value is not None]
     assert counted == [float(number) for number in range(AT_ONCE)] * (VALUES // AT_ONCE)

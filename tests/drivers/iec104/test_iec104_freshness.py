@@ -1,4 +1,4 @@
-"""The controlling station shows a link as up, and a value as good, only while values flow."""
+"""The controlling station reports a link as up, and a value as good, only while data flows."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_a_link_is_not_up_before_startdt_is_confirmed() -> None:
     driven(site(), script, station=Silent)
 
 
-def test_a_link_is_not_up_while_the_interrogation_is_unanswered_or_refused() -> None:
+def test_link_is_not_up_until_interrogation_succeeds() -> None:
     async def script(rig: Rig) -> None:
         rig.station.answers = lambda _asdu: []
         await asyncio.sleep(5)
@@ -68,7 +68,7 @@ def test_a_periodic_value_that_stops_becomes_stale_and_good_again() -> None:
     driven(site(), script, station=with_values)
 
 
-def test_a_refusal_that_may_be_of_an_earlier_command_is_unknown() -> None:
+def test_rejection_that_may_belong_to_earlier_command_is_unknown() -> None:
     async def script(rig: Rig) -> None:
         await commands.started(rig)
         assert (await rig.command("breaker", 1)).outcome is Outcome.UNKNOWN

@@ -1,4 +1,4 @@
-"""Values, quality and flags of every family pass through us and come out as they were."""
+"""Values, quality and flags of every type family survive decoding and encoding."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.core import quality as q
 
 
 def fields_of(family: Family) -> tuple[int, tuple[str, ...]]:
-    """A type of the family with all its elements, and their names without the time."""
+    """Return a type of the family that has all its elements, and their names without the time."""
     type_id = family.plain or family.long
     assert type_id is not None
     return type_id, tuple(name for name in LAYOUTS[type_id].fields if name != "time")
@@ -34,13 +34,13 @@ RANGES = {
     "sep": (0, 0xFB), "spe": (0, 0xFF), "oci": (0, 0xFF), "qdp": (0, 0xF8), "qds": (0, 0xF1),
     "status": (0, 0xFFFF), "changes": (0, 0xFFFF),
 }  # fmt: skip
-KEPT = {"siq": ~1, "diq": ~3, "sep": ~3, "vti": 0x80}  # of an element whose value is not defined
+KEPT = {"siq": ~1, "diq": ~3, "sep": ~3, "vti": 0x80}  # bits that are preserved when the value is undefined
 RESERVED = {"siq": 0x0E, "diq": 0x0C, "qds": 0x0E, "qdp": 0x07, "sep": 0x04}
 
 
 @pytest.mark.parametrize("name", FAMILIES)
 @given(data=st.data())
-def test_what_came_in_goes_out_the_same(name: str, data: st.DataObject) -> None:
+def test_elements_round_trip(name: str, data: st.DataObject) -> None:
     family = FAMILIES[name]
     _, names = fields_of(family)
     row: list[Any] = []
@@ -52,14 +52,14 @@ def test_what_came_in_goes_out_the_same(name: str, data: st.DataObject) -> None:
         row.append(data.draw(st.integers(low, high), label=field) & ~RESERVED.get(field, 0))
     value, quality, native = one(family.read(tuple((element,) for element in row)))
     assert (value is None) == q.is_bad(quality)
-    again = family.write(value, quality, native)  # type: ignore[arg-type]  # a value, as `read` gave it
-    if value is None:  # invalid: what the value was is not defined, everything else is kept
+    written = family.write(value, quality, native)  # type: ignore[arg-type]  # a value, as `read` gave it
+    if value is None:  # invalid: the value is undefined, everything else is preserved
         row[0] = row[0] & KEPT[names[0]] if names[0] in KEPT else 0
     if name == "float":
-        assert struct.pack("<f", again[0]) == struct.pack("<f", row[0])
-        assert again[1:] == tuple(row[1:])
+        assert struct.pack("<f", written[0]) == struct.pack("<f", row[0])
+        assert written[1:] == tuple(row[1:])
     else:
-        assert again == tuple(row)
+        assert written == tuple(row)
 
 
 @pytest.mark.parametrize(
@@ -74,38 +74,38 @@ def test_what_came_in_goes_out_the_same(name: str, data: st.DataObject) -> None:
         (0xF1, "bad/invalid+substituted+blocked+overflow+stale"),
     ],
 )
-def test_each_flag_has_its_word(octet: int, words: str) -> None:
+def test_each_flag_maps_to_a_quality(octet: int, words: str) -> None:
     _, quality, native = one(FAMILIES["scaled"].read(((7,), (octet,))))
     assert q.describe(quality) == words
     assert native == octet
 
 
-def test_the_largest_number_goes_out_as_it_came_in() -> None:
+def test_largest_float_round_trips() -> None:
     largest = struct.unpack("<f", b"\xff\xff\x7f\x7f")[0]
     value, quality, native = one(FAMILIES["float"].read(((largest,), (0,))))
     assert value == 3.4028235e38
-    (again, _) = FAMILIES["float"].write(3.4028235e38, quality, native)
-    assert struct.pack("<f", again) == b"\xff\xff\x7f\x7f"
+    (written, _) = FAMILIES["float"].write(3.4028235e38, quality, native)
+    assert struct.pack("<f", written) == b"\xff\xff\x7f\x7f"
 
 
-def test_a_number_that_is_none_is_bad_and_shown_as_nothing() -> None:
+def test_nan_and_infinity_are_bad_without_a_value() -> None:
     read = FAMILIES["float"].read(((1.5, float("nan"), float("-inf")), (0, 0, 0x10)))
     assert read.values == (1.5, None, None)
     assert read.quality == (0, q.BAD | q.INVALID, q.BAD | q.INVALID | q.BLOCKED)
 
 
 @given(
-    st.integers(0, 0x1FFF).filter(lambda one: one != q.CLOCK_NOT_SYNCHRONISED),
+    st.integers(0, 0x1FFF).filter(lambda bits: bits != q.CLOCK_NOT_SYNCHRONISED),
     st.sampled_from([q.UNCERTAIN, q.BAD]),
 )
-def test_nothing_doubtful_ever_goes_out_as_good(reasons: int, level: int) -> None:
+def test_uncertain_or_bad_quality_is_never_sent_as_good(reasons: int, level: int) -> None:
     for name, family in FAMILIES.items():
         fields = family.write(None, level | reasons, 0)
         _, quality, _ = one(family.read(tuple((element,) for element in fields)))
         assert not q.is_good(quality), name
 
 
-def test_a_doubtful_time_is_said_by_the_time_tag_alone() -> None:
+def test_unsynchronised_clock_affects_only_the_time_tag() -> None:
     for name, family in FAMILIES.items():
         fields = family.write(None, q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED, 0)
         assert one(family.read(tuple((element,) for element in fields)))[1] == q.GOOD, name
@@ -115,21 +115,21 @@ def test_a_lost_device_is_invalid_and_not_topical() -> None:
     assert descriptor(q.BAD | q.COMM_LOST) == 0xC0
 
 
-def test_types_are_understood_as_engineers_write_them() -> None:
+def test_types_are_parsed_by_family_name_or_number() -> None:
     assert str(parse_type("float")) == "float"
     assert str(parse_type("M_ME_NC_1")) == str(parse_type(13)) == str(parse_type("m_me_nc_1")) == "M_ME_NC_1"
     command = parse_type("C_SC_TA_1")
     assert command is not None
     assert command.is_command
     assert command.family.name == "single"
-    for wrong in ("M_EI_NA_1", "M_XX_NA_1", 100, True, 2.0, None, ["float"]):
-        assert parse_type(wrong) is None
+    for invalid in ("M_EI_NA_1", "M_XX_NA_1", 100, True, 2.0, None, ["float"]):
+        assert parse_type(invalid) is None
 
 
 def test_every_monitor_type_belongs_to_one_family() -> None:
-    monitor = {one for one in TypeId if one.name.startswith("M_") and one != TypeId.M_EI_NA_1}
-    found = [type_id for family in FAMILIES.values() for type_id in family.types]
-    assert sorted(found) == sorted(monitor)
+    monitor = {member for member in TypeId if member.name.startswith("M_") and member != TypeId.M_EI_NA_1}
+    covered = [type_id for family in FAMILIES.values() for type_id in family.types]
+    assert sorted(covered) == sorted(monitor)
 
 
 VALUES = st.one_of(
@@ -143,14 +143,14 @@ VALUES = st.one_of(
 
 
 @given(st.sampled_from(sorted(FAMILIES)), st.lists(VALUES, min_size=1, max_size=5), VALUES, st.integers(0, 5))
-def test_many_good_values_are_written_as_each_is(name: str, some: list[Any], one: Any, times: int) -> None:
+def test_bulk_write_matches_single_writes(name: str, some: list[Any], one: Any, times: int) -> None:
     family, values = FAMILIES[name], some if times < 3 else [one] * times
     columns = family.write_good(values)
     if columns is not None:
         assert list(zip(*columns, strict=True)) == [family.write(value, q.GOOD, 0) for value in values]
 
 
-def test_the_usual_families_write_many_at_once() -> None:
+def test_common_families_support_bulk_write() -> None:
     for name in ("float", "scaled", "double", "bitstring", "counter"):
         assert FAMILIES[name].write_good([1, 2, 3]) is not None
 
@@ -162,6 +162,6 @@ def test_the_usual_families_write_many_at_once() -> None:
      ("bitstring", -1), ("counter", "x"), ("packed_single", 65536), ("protection_event", -1),
      ("scaled", float("nan")), ("scaled", float("inf"))],
 )  # fmt: skip
-def test_what_does_not_fit_is_refused(name: str, value: object) -> None:
+def test_value_that_does_not_fit_is_rejected(name: str, value: object) -> None:
     with pytest.raises(ValueError, match=r"found .*expected"):
         FAMILIES[name].write(value, 0, 0)  # type: ignore[arg-type]  # some are no values on purpose

@@ -1,4 +1,4 @@
-"""Both our stations against c104 (lib60870-C), over loopback."""
+"""Our controlling and controlled stations against c104 (lib60870-C), over loopback."""
 
 from __future__ import annotations
 
@@ -32,14 +32,15 @@ ANSWER_AFTER_S = 0.02
 WHEN_MS = int(datetime.datetime(2026, 3, 4, 5, 6, 7, 890_000, tzinfo=datetime.UTC).timestamp() * 1000)
 WHEN = encode_cp56(cp56_of_civil_ms(WHEN_MS))
 BAD = 0xA0  # IV SB
-# What c104 is told to hold, and what ours hold: one object of each type, address 1000 + type.
+# Values that both c104 and our station hold: one object of each type, at address 1000 + type.
 VALUES: dict[str, tuple[Any, ...]] = {
     "SP": (0x01 | BAD,), "DP": (0x02 | BAD,), "ST": (elements.vti(-5, transient=True), BAD),
     "BO": (0xDEADBEEF, BAD), "ME_A": (-8192, BAD), "ME_B": (-1234, BAD), "ME_C": (3.5, BAD),
     "IT": (-77, 9 | 0x20 | 0x80), "PS": (0x8001, 0x0008, BAD), "EP_D": (0x02 | BAD, 321),
     "EP_E": (0x05, BAD, 322), "EP_F": (0x08, BAD, 323),
 }  # fmt: skip
-WHEN_OF_C104 = encode_cp56(cp56_of_civil_ms(WHEN_MS)._replace(day_of_week=0))  # it leaves it out
+# c104 omits the day of the week
+WHEN_OF_C104 = encode_cp56(cp56_of_civil_ms(WHEN_MS)._replace(day_of_week=0))
 FROM_C104 = {**VALUES, "BO": (0xDEADBEEF, 0)}  # c104 2.2.1 sends bitstrings without their quality
 KINDS: dict[TypeId, str] = {
     T.M_SP_NA_1: "SP", T.M_DP_NA_1: "DP", T.M_ST_NA_1: "ST", T.M_BO_NA_1: "BO", T.M_ME_NA_1: "ME_A",
@@ -66,7 +67,7 @@ def one(type_id: int, cause: int, address: int, row: tuple[Any, ...], **flags: A
 
 
 def held(type_id: TypeId, cause: int, values: dict[str, tuple[Any, ...]] = VALUES) -> Asdu:
-    """The object of this type that both stations hold."""
+    """Return the object of this type that both stations hold."""
     row = values[KINDS[type_id]]
     if "time" in LAYOUTS[type_id].fields:
         row = (*row, WHEN_OF_C104 if values is FROM_C104 else WHEN)
@@ -88,13 +89,13 @@ async def running(pump: Pump) -> AsyncIterator[Pump]:
 
 
 def received(pump: Pump, **like: Any) -> list[Asdu]:
-    """ASDUs so far that look like this."""
+    """Return the received ASDUs whose attributes match `like`."""
     asdus = [event.asdu for event in pump.heard if isinstance(event, Received)]
     return [asdu for asdu in asdus if all(getattr(asdu, name) == value for name, value in like.items())]
 
 
 async def asked(pump: Pump, asdu: Asdu, cause: int) -> Asdu:
-    """Send an ASDU of ours, and wait for its mirror of this cause."""
+    """Send an ASDU and wait for its mirror with this cause."""
     seen = len(received(pump, type_id=asdu.type_id, cause=cause))
     pump.session.send(asdu, token=asdu)
     pump.flush()
@@ -102,12 +103,12 @@ async def asked(pump: Pump, asdu: Asdu, cause: int) -> Asdu:
     return received(pump, type_id=asdu.type_id, cause=cause)[-1]
 
 
-# --- we ask ------------------------------------------------------------------------------------------------
+# --- as controlling station ---
 
 
 @contextlib.asynccontextmanager
 async def controlling(**settings: Any) -> AsyncIterator[tuple[Pump, Any]]:
-    """Our controlling station, started, and c104 as the controlled one."""
+    """Yield our started controlling station and c104 as the controlled station."""
     port = free_port()
     async with c104("server", port) as peer:
         reader, writer = await asyncio.open_connection(LOOPBACK, port)
@@ -130,14 +131,14 @@ def test_our_controlling_station_interrogates_commands_and_sets_the_clock_of_c10
             assert received(pump, type_id=T.C_IC_NA_1, cause=Cause.ACTIVATION_CONFIRMATION) == [
                 confirmation(station)
             ]
-            answers = {
+            responses = {
                 (asdu.type_id, address): tuple(column[n] for column in asdu.columns)
                 for asdu in received(pump, cause=Cause.INTERROGATED_BY_STATION)
                 for n, address in enumerate(asdu.addresses)
             }
             for type_id in (1, 3, 5, 7, 9, 11, 13):
                 asdu = held(T(type_id), 20, FROM_C104)
-                assert answers[type_id, 1000 + type_id] == tuple(c[0] for c in asdu.columns), type_id
+                assert responses[type_id, 1000 + type_id] == tuple(c[0] for c in asdu.columns), type_id
             await asked(pump, one(T.C_CI_NA_1, Cause.ACTIVATION, 0, (5,)), Cause.ACTIVATION_TERMINATION)
             counters = received(pump, type_id=T.M_IT_NA_1, cause=Cause.REQUESTED_BY_GENERAL_COUNTER)
             assert [(list(asdu.addresses), asdu.columns) for asdu in counters] == [
@@ -145,8 +146,10 @@ def test_our_controlling_station_interrogates_commands_and_sets_the_clock_of_c10
             ]
             clock = one(T.C_CS_NA_1, Cause.ACTIVATION, 0, (WHEN,))
             assert not (await asked(pump, clock, Cause.ACTIVATION_CONFIRMATION)).negative
-            await peer.until(lambda: any("clock" in said for said in peer.said))
-            assert [said["clock"] for said in peer.said if "clock" in said] == ["2026-03-04T05:06:07.890"]
+            await peer.until(lambda: any("clock" in record for record in peer.said))
+            assert [record["clock"] for record in peer.said if "clock" in record] == [
+                "2026-03-04T05:06:07.890"
+            ]
             test = one(T.C_TS_TA_1, Cause.ACTIVATION, 0, (0x1234, WHEN))
             assert await asked(pump, test, Cause.ACTIVATION_CONFIRMATION) == confirmation(test)
             read = one(T.C_RD_NA_1, Cause.REQUEST, 1013, ())
@@ -161,20 +164,21 @@ def test_our_controlling_station_interrogates_commands_and_sets_the_clock_of_c10
 
 
 @pytest.mark.interop
-def test_c104_takes_every_command_of_ours() -> None:
+def test_c104_accepts_all_our_commands() -> None:
     require("c104")
 
     async def body() -> None:
         async with controlling() as (pump, peer):
             for type_id, row in COMMANDS.items():
                 command = one(type_id, Cause.ACTIVATION, 2000 + type_id, row, originator=3)
-                answer = await asked(pump, command, Cause.ACTIVATION_CONFIRMATION)
-                assert answer == confirmation(command)
-                await peer.until(lambda: peer.said[-1].get("command") == type_id.name)  # noqa: B023 - awaited here
+                response = await asked(pump, command, Cause.ACTIVATION_CONFIRMATION)
+                assert response == confirmation(command)
+                # awaited here
+                await peer.until(lambda: peer.said[-1].get("command") == type_id.name)  # noqa: B023
                 check_told(type_id, row, peer.said[-1])
-            refused = one(T.C_SC_NA_1, Cause.ACTIVATION, 2999, (1,))
-            assert (await asked(pump, refused, Cause.ACTIVATION_CONFIRMATION)) == confirmation(
-                refused, negative=True
+            rejected = one(T.C_SC_NA_1, Cause.ACTIVATION, 2999, (1,))
+            assert (await asked(pump, rejected, Cause.ACTIVATION_CONFIRMATION)) == confirmation(
+                rejected, negative=True
             )
             early = one(T.C_DC_NA_1, Cause.ACTIVATION, 2998, (elements.command(2),))
             assert (await asked(pump, early, Cause.ACTIVATION_CONFIRMATION)).negative
@@ -185,24 +189,24 @@ def test_c104_takes_every_command_of_ours() -> None:
     asyncio.run(body())
 
 
-def check_told(type_id: TypeId, row: tuple[Any, ...], told: dict[str, Any]) -> None:
-    """What c104 says of a command, against the octets that carry it."""
+def check_told(type_id: TypeId, row: tuple[Any, ...], reported: dict[str, Any]) -> None:
+    """Compare c104's report of a command with the fields that were sent."""
     values = dict(zip(LAYOUTS[type_id].fields, row, strict=True))
     if "sco" in values:
-        assert (told["on"], told["qualifier"]) == (bool(values["sco"] & 1), values["sco"] >> 2)
+        assert (reported["on"], reported["qualifier"]) == (bool(values["sco"] & 1), values["sco"] >> 2)
     elif "dco" in values:
-        assert (told["state"], told["qualifier"]) == (values["dco"] & 3, values["dco"] >> 2)
+        assert (reported["state"], reported["qualifier"]) == (values["dco"] & 3, values["dco"] >> 2)
     elif "rco" in values:
-        assert (told["direction"], told["qualifier"]) == (values["rco"] & 3, values["rco"] >> 2)
+        assert (reported["direction"], reported["qualifier"]) == (values["rco"] & 3, values["rco"] >> 2)
     elif "bsi" in values:
-        assert told["blob"] == values["bsi"]
+        assert reported["blob"] == values["bsi"]
     else:
         expected = values.get("value", values.get("sva"))
         if "nva" in values:
             expected = pytest.approx(elements.normalized(values["nva"]), abs=1e-4)
-        assert (told["target"], told["qualifier"]) == (expected, values["qos"])
+        assert (reported["target"], reported["qualifier"]) == (expected, values["qos"])
     if "time" in values:
-        assert told["recorded_at"] == "2026-03-04T05:06:07.890"
+        assert reported["recorded_at"] == "2026-03-04T05:06:07.890"
 
 
 @pytest.mark.interop
@@ -222,22 +226,22 @@ def test_spontaneous_values_of_c104_arrive_once_and_in_order(acknowledgement: Ac
                 (asdu,) = received(pump, type_id=type_id)
                 assert {name: asdu.column(name)[0] for name in names} == names
             pump.heard.clear()
-            for start in range(0, SPONTANEOUS, 100):  # its own queue drops in silence when it is full
+            for start in range(0, SPONTANEOUS, 100):  # c104's queue silently drops values when full
                 peer.order("count 100")
                 await pump.until(lambda: len(received(pump)) == start + 100)  # noqa: B023 - awaited here
-            found = [asdu.column("value")[0] for asdu in received(pump, type_id=T.M_ME_NC_1)]
-            assert found == [float(n) for n in range(100)] * (SPONTANEOUS // 100)
-            assert pump.session.counters.s_sent >= SPONTANEOUS // 12  # its window
+            values = [asdu.column("value")[0] for asdu in received(pump, type_id=T.M_ME_NC_1)]
+            assert values == [float(n) for n in range(100)] * (SPONTANEOUS // 100)
+            assert pump.session.counters.s_sent >= SPONTANEOUS // 12  # c104's window
 
     asyncio.run(body())
 
 
 def commit(pump: Pump, acknowledgement: Acknowledgement) -> None:
-    """As an owner that commits what comes in a little later."""
+    """Simulate an owner that commits received ASDUs after a short delay."""
     if acknowledgement is not Acknowledgement.BY_OWNER:
         return
 
-    def answer(event: Event) -> None:
+    def on_event(event: Event) -> None:
         if isinstance(event, Received):
             asyncio.get_running_loop().call_later(0.002, safe, event.number)
 
@@ -245,11 +249,11 @@ def commit(pump: Pump, acknowledgement: Acknowledgement) -> None:
         pump.session.acknowledge(number, 0)
         pump.flush()
 
-    pump._answer = answer
+    pump._answer = on_event
 
 
 @pytest.mark.interop
-def test_c104_answers_test_frames_stopdt_and_startdt() -> None:
+def test_c104_confirms_test_frames_stopdt_and_startdt() -> None:
     require("c104")
 
     async def body() -> None:
@@ -257,7 +261,8 @@ def test_c104_answers_test_frames_stopdt_and_startdt() -> None:
             before = pump.session.counters.u_received
             await pump.until(lambda: pump.session.counters.u_received >= before + 2)  # two TESTFR con
             assert pump.session.counters.unasked == 0
-            assert pump.session.counters.s_sent >= 1  # with each test frame: it is still started
+            # sent with each test frame, to check that the link is still started
+            assert pump.session.counters.s_sent >= 1
             pump.session.stop()
             pump.flush()
             await pump.until(lambda: Stopped() in pump.heard)
@@ -272,7 +277,7 @@ def test_c104_answers_test_frames_stopdt_and_startdt() -> None:
 
 
 @pytest.mark.interop
-def test_c104_that_falls_silent_is_given_up_after_t1() -> None:
+def test_frozen_c104_times_out_after_t1() -> None:
     require("c104")
 
     async def body() -> None:
@@ -286,11 +291,11 @@ def test_c104_that_falls_silent_is_given_up_after_t1() -> None:
     asyncio.run(body())
 
 
-# --- we answer ---------------------------------------------------------------------------------------------
+# --- as controlled station ---
 
 
 class Station:
-    """Answers as a controlled station would; only what the tests ask."""
+    """A minimal controlled station that handles only the requests of these tests."""
 
     def __init__(self) -> None:
         self.session = Session(Role.CONTROLLED, Settings(k=12, w=8))
@@ -300,7 +305,7 @@ class Station:
     def answer(self, event: Event) -> None:
         if not isinstance(event, Received):
             return
-        # c104 misses an answer now and then that comes back before it waits for it
+        # c104 sometimes misses a response that arrives before it starts waiting
         asyncio.get_running_loop().call_later(ANSWER_AFTER_S * slowness(), self.reply, event.asdu)
 
     def reply(self, asdu: Asdu) -> None:
@@ -312,7 +317,7 @@ class Station:
                     send(held(type_id, Cause.INTERROGATED_BY_STATION))
         elif asdu.type_id == T.C_CI_NA_1:
             send(held(T.M_IT_NA_1, Cause.REQUESTED_BY_GENERAL_COUNTER))
-        elif asdu not in self.commands[-1:]:  # else c104 missed the answer, and asks again
+        elif asdu not in self.commands[-1:]:  # otherwise it is a retry because c104 missed the response
             self.commands.append(asdu)
         fields = LAYOUTS[asdu.type_id].fields
         octet = next((name for name in ("sco", "dco", "rco", "qos") if name in fields), None)
@@ -324,15 +329,15 @@ class Station:
 
 @contextlib.asynccontextmanager
 async def controlled(*t3_s: int) -> AsyncIterator[tuple[Pump, Station, Any]]:
-    """Our controlled station, and c104 as the controlling one, connected and started."""
+    """Yield our controlled station and c104 as the controlling station, connected and started."""
     station, pumps = Station(), []
-    there, over = asyncio.Event(), asyncio.Event()
+    connected, over = asyncio.Event(), asyncio.Event()
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         pump = Pump(station.session, reader, writer, station.answer)
         pumps.append(pump)
         station.flush = pump.flush
-        there.set()
+        connected.set()
         async with running(pump):
             await over.wait()
 
@@ -341,7 +346,7 @@ async def controlled(*t3_s: int) -> AsyncIterator[tuple[Pump, Station, Any]]:
     try:
         async with c104("client", port, *t3_s) as peer:
             async with asyncio.timeout(patience(PATIENCE_S)):
-                await there.wait()
+                await connected.wait()
                 while Started() not in pumps[-1].heard:  # c104 sometimes stays muted, or connects again
                     await peer.done("unmute")
                     await asyncio.sleep(0.05)
@@ -361,7 +366,7 @@ def test_c104_interrogates_and_sets_the_clock_of_our_controlled_station() -> Non
         async with controlled() as (_, station, peer):
             assert await peer.done("interrogation")
             assert await peer.done("counters")
-            values = {said["value"]: said for said in peer.said if "value" in said}
+            values = {record["value"]: record for record in peer.said if "value" in record}
             for type_id, kind in KINDS.items():
                 if "time" not in LAYOUTS[type_id].fields:
                     check_value(kind, values[type_id.name])
@@ -377,7 +382,7 @@ def test_c104_interrogates_and_sets_the_clock_of_our_controlled_station() -> Non
 
 
 @pytest.mark.interop
-def test_our_controlled_station_takes_every_command_of_c104() -> None:
+def test_our_controlled_station_accepts_every_c104_command() -> None:
     require("c104")
 
     async def body() -> None:
@@ -394,21 +399,21 @@ def test_our_controlled_station_takes_every_command_of_c104() -> None:
 
 
 def check_command(asdu: Asdu, type_id: TypeId, row: tuple[Any, ...]) -> None:
-    """A command of c104 in our columns."""
+    """Check the decoded columns of a command from c104."""
     assert (asdu.type_id, asdu.cause, asdu.addresses) == (type_id, Cause.ACTIVATION, (2000 + type_id,))
-    for name, (found,), expected in zip(LAYOUTS[type_id].fields, asdu.columns, row, strict=True):
+    for name, (actual,), expected in zip(LAYOUTS[type_id].fields, asdu.columns, row, strict=True):
         if name == "time":
-            assert decode_cp56(found).civil_ms() == WHEN_MS
+            assert decode_cp56(actual).civil_ms() == WHEN_MS
         elif name == "nva":
-            assert abs(found - expected) <= 1
+            assert abs(actual - expected) <= 1
         elif name == "bsi":
-            assert found == 0  # whatever c104 2.2.1 is told to send
+            assert actual == 0  # c104 2.2.1 always sends 0
         else:
-            assert found == expected, (type_id.name, name)
+            assert actual == expected, (type_id.name, name)
 
 
-def check_value(kind: str, told: dict[str, Any]) -> None:
-    """What c104 says of a value of ours."""
+def check_value(kind: str, reported: dict[str, Any]) -> None:
+    """Check c104's report of a value that we sent."""
     expected: dict[str, dict[str, Any]] = {
         "SP": {"on": True}, "DP": {"state": 2}, "ST": {"position": -5, "transient": True},
         "BO": {"blob": 0xDEADBEEF}, "ME_A": {"actual": pytest.approx(-0.25, abs=1e-4)},
@@ -417,12 +422,12 @@ def check_value(kind: str, told: dict[str, Any]) -> None:
         "PS": {"status": 0x8001, "changed": 8}, "EP_D": {"state": 2, "elapsed_ms": 321},
         "EP_E": {"events": 5, "relay_duration_ms": 322}, "EP_F": {"circuits": 8, "relay_operating_ms": 323},
     }  # fmt: skip
-    assert {name: told[name] for name in expected[kind]} == expected[kind], told
-    assert told["quality"] == (BAD if kind != "IT" else 0xA0)
+    assert {name: reported[name] for name in expected[kind]} == expected[kind], reported
+    assert reported["quality"] == (BAD if kind != "IT" else 0xA0)
 
 
 @pytest.mark.interop
-def test_c104_takes_spontaneous_values_test_frames_and_stops() -> None:
+def test_c104_handles_spontaneous_values_test_frames_and_stopdt() -> None:
     require("c104")
 
     async def body() -> None:
@@ -431,14 +436,14 @@ def test_c104_takes_spontaneous_values_test_frames_and_stops() -> None:
             for type_id in KINDS:
                 session.send(held(type_id, Cause.SPONTANEOUS), token=type_id)
             pump.flush()
-            await peer.until(lambda: sum("value" in said for said in peer.said) == len(KINDS))
-            for said, (type_id, kind) in zip(
+            await peer.until(lambda: sum("value" in record for record in peer.said) == len(KINDS))
+            for record, (type_id, kind) in zip(
                 (s for s in peer.said if "value" in s), KINDS.items(), strict=True
             ):
-                assert said["value"] == type_id.name
-                check_value(kind, said)
+                assert record["value"] == type_id.name
+                check_value(kind, record)
                 if "time" in LAYOUTS[type_id].fields:
-                    assert said["recorded_at"] == "2026-03-04T05:06:07.890"
+                    assert record["recorded_at"] == "2026-03-04T05:06:07.890"
             peer.said.clear()
             sent = 0
             while sent < SPONTANEOUS:
@@ -447,8 +452,8 @@ def test_c104_takes_spontaneous_values_test_frames_and_stops() -> None:
                     sent += 1
                 pump.flush()
                 await pump.until(lambda: session.capacity() > 0)
-            await peer.until(lambda: sum("value" in said for said in peer.said) == SPONTANEOUS)
-            assert [said["actual"] for said in peer.said if "value" in said] == [
+            await peer.until(lambda: sum("value" in record for record in peer.said) == SPONTANEOUS)
+            assert [record["actual"] for record in peer.said if "value" in record] == [
                 *map(float, range(SPONTANEOUS))
             ]
             assert await peer.done("mute")

@@ -1,4 +1,4 @@
-"""Whatever a client asks, it gets an answer that can be sent, and nothing else happens."""
+"""Every client request gets an encodable response and has no other effect."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ASKED = (*range(45, 52), *range(58, 65), *range(100, 108), *range(110, 114), 122
 
 
 class Host:
-    """A connection that keeps what it would send."""
+    """A fake connection that records what it would send."""
 
     def __init__(self) -> None:
         self.sent: list[Asdu] = []
@@ -53,7 +53,7 @@ class Host:
 
 
 class FakeCommandService:
-    """Everything is done at once, and what it was asked is kept."""
+    """Completes every command immediately and records the values written."""
 
     def __init__(self) -> None:
         self.written: list[Value] = []
@@ -74,7 +74,7 @@ class FakeCommandService:
 
 
 def launch(_name: str, work: Coroutine[Any, Any, None]) -> None:
-    """To its end: nothing here waits."""
+    """Run the coroutine to completion; it must not suspend."""
     try:
         work.send(None)
     except StopIteration:
@@ -95,7 +95,7 @@ async def look(common_address: int) -> Listed:
 
 
 def station() -> tuple[Host, FakeCommandService, Requests]:
-    """One with a point of every family at 1, 2, 3 …, each of which takes commands where there are such."""
+    """Build a station with one point of each family at 1, 2, 3 …, writable if the family has commands."""
     kinds = list(FAMILIES.values())
     points = [Point(device="d", tag=family.name, type=family.value_type, writable=True) for family in kinds]
     layout = Layout(device="d", scan="", points=points)
@@ -132,7 +132,7 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
 
 
 def near(asdu: Asdu, address: int, cause: int) -> Asdu:
-    """The same for a station and an object that are there, mostly."""
+    """Return the ASDU readdressed so that station and object usually exist."""
     count = len(asdu.addresses)
     addresses = (address,) * count if not asdu.sequence else range(address, address + count)
     return Asdu(
@@ -152,16 +152,18 @@ def near(asdu: Asdu, address: int, cause: int) -> Asdu:
         max_size=12,
     )
 )
-def test_every_request_is_answered_with_what_can_be_sent(asked: list[Asdu]) -> None:
+def test_every_request_gets_an_encodable_response(asked: list[Asdu]) -> None:
     host, commands, requests = station()
-    for one in asked:
+    for request in asked:
         before = len(host.sent)
-        requests.take(one)
-        assert len(host.sent) > before, one
+        requests.take(request)
+        assert len(host.sent) > before, request
     for asdu in host.sent:
         CODEC.encode(asdu)
-    for answer in host.answers.values():
-        for asdu in answer:
+    for response in host.answers.values():
+        for asdu in response:
             CODEC.encode(asdu)
-    positive = [one for one in host.sent if one.cause == Cause.ACTIVATION_TERMINATION and one.type_id < 100]
+    positive = [
+        reply for reply in host.sent if reply.cause == Cause.ACTIVATION_TERMINATION and reply.type_id < 100
+    ]
     assert len(commands.written) == len(positive), "each write was confirmed, and nothing else was written"

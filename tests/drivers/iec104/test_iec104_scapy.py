@@ -1,4 +1,6 @@
-"""scapy as judge of the types that Wireshark reads the heads of only; its authors had the standard's text."""
+"""scapy as the reference for types of which Wireshark decodes only the header; its authors had
+the standard.
+"""
 
 from __future__ import annotations
 
@@ -20,36 +22,36 @@ from tests.patience import patience
 from tests.peers import require
 
 READER = Path(__file__).parent / "scapy_reader.py"
-QDP = ("iv", "nt", "sb", "bl", "ei")  # from bit 7 down, as those of a single event
+QDP = ("iv", "nt", "sb", "bl", "ei")  # from bit 7 downwards, as in a single event
 
 
 def bits(octet: int, names: tuple[str, ...], top: int = 7) -> dict[str, int]:
-    """From this bit down."""
+    """Return the named bits, from bit `top` downwards."""
     return {name: octet >> top - n & 1 for n, name in enumerate(names)}
 
 
 def tag(octets: bytes, prefix: str = "") -> dict[str, int]:
-    """CP56Time2a or CP24Time2a, by scapy's names."""
+    """Return the fields of a CP56Time2a or CP24Time2a under scapy's names."""
     iv = f"{prefix}iv" if prefix else "iv_time"
     short = decode_cp24(octets) if len(octets) == 3 else None
     long = decode_cp56(octets) if short is None else None
-    found = short or long
-    assert found is not None
-    shown = {
-        f"{prefix}sec_milli": found.millisecond, f"{prefix}minutes": found.minute, iv: int(found.invalid),
-        f"{prefix}gen": int(found.substituted),
+    decoded = short or long
+    assert decoded is not None
+    fields = {
+        f"{prefix}sec_milli": decoded.millisecond, f"{prefix}minutes": decoded.minute, iv: int(decoded.invalid),
+        f"{prefix}gen": int(decoded.substituted),
     }  # fmt: skip
     if long is not None:
-        shown |= {
+        fields |= {
             f"{prefix}hours": long.hour, f"{prefix}su": int(long.summer), f"{prefix}year": long.year,
             f"{prefix}day_of_month": long.day, f"{prefix}weekday": long.day_of_week,
             f"{prefix}month": long.month,
         }  # fmt: skip
-    return shown
+    return fields
 
 
 def size(octets: bytes) -> dict[str, int]:
-    """scapy 2.8 takes the highest octet first; the station of a traced transfer does not."""
+    """Return the file length as scapy 2.8 reads it: big-endian, unlike the station in the traced transfer."""
     return {"file_length": int.from_bytes(octets, "big")}
 
 
@@ -77,7 +79,7 @@ FIELDS: dict[str, Callable[[Any], dict[str, int]]] = {
     "afq": lambda octet: {"errors": octet >> 4, "ack_file_or_sec": octet & 0x0F},
     "sof": lambda octet: bits(octet, ("fa", "for_", "lfd")) | {"status": octet & 0x1F},
 }
-ELAPSED = {  # by scapy's names; of a delay, which is no time tag
+ELAPSED = {  # scapy's name prefixes for durations, which are not time tags
     17: "elapsed", 38: "elapsed", 18: "prot_act", 39: "prot_act", 19: "prot_cmd", 40: "prot_cmd",
 }  # fmt: skip
 
@@ -85,7 +87,7 @@ ELAPSED = {  # by scapy's names; of a delay, which is no time tag
 @pytest.mark.interop
 def test_scapy_reads_what_wireshark_does_not() -> None:
     require("scapy")
-    left_out = {TypeId.M_PS_NA_1, TypeId.F_SG_NA_1}  # it has the bits of 20 in another order than c104
+    left_out = {TypeId.M_PS_NA_1, TypeId.F_SG_NA_1}  # scapy orders the bits of type 20 differently from c104
     sent = [asdu_of(type_id) for type_id in sorted(HEAD_ONLY - left_out)]
     frames = [apci.i_frame(1, 2, CODEC.encode(asdu)).hex() for asdu in sent]
     output = subprocess.run(
@@ -93,13 +95,13 @@ def test_scapy_reads_what_wireshark_does_not() -> None:
         timeout=patience(50),
     ).stdout  # fmt: skip
     for asdu, line in zip(sent, output.splitlines(), strict=True):
-        found = json.loads(line)
-        assert (found["type"], found["rest"], len(found["objects"])) == (
+        decoded = json.loads(line)
+        assert (decoded["type"], decoded["rest"], len(decoded["objects"])) == (
             asdu.type_id,
             "",
             len(asdu.addresses),
         )
-        for n, shown in enumerate(found["objects"]):
+        for n, fields in enumerate(decoded["objects"]):
             expected = {"information_object_address": asdu.addresses[n]}
             for name, column in zip(LAYOUTS[asdu.type_id].fields, asdu.columns, strict=True):
                 if name == "elapsed":
@@ -107,5 +109,5 @@ def test_scapy_reads_what_wireshark_does_not() -> None:
                     expected[f"{prefix}_sec_milli" if prefix else "sec_milli"] = column[n]
                 else:
                     expected |= FIELDS[name](column[n])
-            assert shown | expected == shown, TypeId(asdu.type_id).name
-            assert not any(value for name, value in shown.items() if name not in expected), shown
+            assert fields | expected == fields, TypeId(asdu.type_id).name
+            assert not any(value for name, value in fields.items() if name not in expected), fields

@@ -31,7 +31,7 @@ devices:
 
 
 @pytest.mark.interop
-def test_c104_is_told_what_moves_and_commands_it(tmp_path: Path) -> None:
+def test_c104_receives_changes_and_sends_commands(tmp_path: Path) -> None:
     require("c104")
     (tmp_path / "gateway.yaml").write_text(SITE)
     arguments = (str(tmp_path), "--listen", "127.0.0.1:0", "--every", "50ms")
@@ -39,26 +39,29 @@ def test_c104_is_told_what_moves_and_commands_it(tmp_path: Path) -> None:
         client = ControlCentre(running.port)
         try:
             until(lambda: client.order("unmute"), "c104 is connected, and started")
-            until(lambda: len({one["actual"] for one in client.values(100)}) > 3, "the voltage moves")
-            assert all(10 < one["actual"] < 11 for one in client.values(100)), "as of a unit kV"
+            until(lambda: len({record["actual"] for record in client.values(100)}) > 3, "the voltage moves")
+            assert all(10 < record["actual"] < 11 for record in client.values(100)), "as of a unit kV"
             assert client.order("careful")
-            until(lambda: any(one["state"] == 2 for one in client.values(101)), "the breaker is closed")
+            until(lambda: any(record["state"] == 2 for record in client.values(101)), "the breaker is closed")
             assert client.order("C_SE_NB_1")
-            until(lambda: any(one["actual"] == -99 for one in client.values(104)), "the set-point is set")
-            assert client.order("interrogation")  # c104 takes one type for an object: the first that came
+            until(
+                lambda: any(record["actual"] == -99 for record in client.values(104)), "the set-point is set"
+            )
+            # c104 accepts only the first type that it sees for an object
+            assert client.order("interrogation")
             assert client.order("counters")
             assert (
                 running.tell("set bay1/voltage 99.5") == "bay1/voltage = 99.5, until `release bay1/voltage`"
             )
             until(lambda: client.values(100)[-1]["actual"] == 99.5, "as it is held")
-            assert running.tell("release bay1/voltage") == "bay1/voltage moves again"
+            assert running.tell("release bay1/voltage") == "bay1/voltage is simulated again"
             assert "expected bay1/voltage" in running.tell("set bay1/volt 1")
             assert "expected set" in running.tell("open bay1/breaker")
         finally:
             client.close()
 
 
-def test_what_has_no_station_is_said(tmp_path: Path) -> None:
+def test_missing_station_or_link_is_reported(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: g}\n")
     done = gateway("simulate", "iec104", str(tmp_path))
     assert done.returncode == 78
@@ -68,13 +71,13 @@ def test_what_has_no_station_is_said(tmp_path: Path) -> None:
     assert "--link: found 'bya', expected bay" in done.stderr
 
 
-def test_a_port_that_is_taken_is_named_while_it_waits_for_it(tmp_path: Path) -> None:
+def test_port_in_use_is_reported_while_retrying(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        place = f"127.0.0.1:{taken.getsockname()[1]}"
+    with socket.create_server(("127.0.0.1", 0)) as occupied:
+        address = f"127.0.0.1:{occupied.getsockname()[1]}"
         done = subprocess.run(
-            [*COMMAND, "iec104", str(tmp_path), "--listen", place, "--for", "200ms"],
+            [*COMMAND, "iec104", str(tmp_path), "--listen", address, "--for", "200ms"],
             stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=patience(60),
         )  # fmt: skip
-    assert f"cannot listen on {place}" in done.stderr
+    assert f"cannot listen on {address}" in done.stderr
     assert done.returncode == 0

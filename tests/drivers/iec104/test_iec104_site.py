@@ -1,4 +1,4 @@
-"""What people are told and what they write: sample, README, and what `gateway check` says of mistakes."""
+"""IEC 104 configuration: the sample, the README, and errors from `gateway check`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_the_sample_compiles() -> None:
     assert len(compile_site(load(HERE / "sample.yaml", kinds())).links) == 2
 
 
-def test_the_examples_of_the_readme_are_sound(tmp_path: Path) -> None:
+def test_readme_examples_are_valid(tmp_path: Path) -> None:
     blocks = re.findall(r"^```yaml\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
     assert blocks
     for block in blocks:
@@ -49,32 +49,33 @@ def test_every_kind_of_value_is_in_the_readme() -> None:
     assert not [name for name in FAMILIES if f"`{name}`" not in README]
 
 
-def test_the_plan_has_a_line_for_what_reports_by_itself() -> None:
+def test_plan_lists_spontaneously_reporting_links() -> None:
     output = CliRunner().invoke(cli, ["plan", str(HERE / "sample.yaml")]).output
-    assert "link ring (10.0.0.30:2404): 2 stations with 6 points, which report by themselves" in output
+    assert "link ring (10.0.0.30:2404): 2 stations with 6 points, reported spontaneously" in output
 
 
 def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, type: float") -> list[str]:
-    """What `gateway check` says, without the places."""
+    """Return the errors of `gateway check`, without their locations."""
     (folder / "gateway.yaml").write_text(SITE % (link and f", {link}", device, tag))
     report = check(folder, kinds())
-    said = list(report.errors)
-    if not said:
+    messages = list(report.errors)
+    if not messages:
         try:
             compile_site(load(folder, kinds()))
         except ConfigErrors as errors:
-            said = list(errors.errors)
-    return [line.partition(": ")[2] for line in said]
+            messages = list(errors.errors)
+    return [line.partition(": ")[2] for line in messages]
 
 
 @pytest.mark.parametrize(
     ("where", "written", "said"),
     [
         ("tag", "at: 0, type: float", "found the number 0, expected the address of an information object"),
-        ("tag", "at: 1, type: float", "found 1, where a is already, expected an address of its own"),
+        ("tag", "at: 1, type: float", "found 1, which a already uses, expected an unused address"),
         ("tag", "at: 2, type: flaot", "found 'flaot', expected single, double"),
         ("tag", "at: 2, type: float, scan: normal", "found scan normal, expected no scan: a station reports"),
-        ("tag", "at: 2, type: C_SC_NA_1", "found C_SC_NA_1, which only commands, expected write: for it"),
+        ("tag", "at: 2, type: C_SC_NA_1", "found C_SC_NA_1, which is a command type, expected write: with "
+        "this type"),
         ("tag", "at: 2, type: counter, write: {}", "found write for counter, expected no write"),
         ("tag", "at: 2, type: float, write: {type: M_ME_NC_1}", "found M_ME_NC_1, expected a type"),
         ("tag", "at: 2, type: float, write: {type: C_SC_NA_1}", "found C_SC_NA_1, which writes bool"),
@@ -82,7 +83,7 @@ def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, ty
         ("tag", "at: 2, type: double, write: {pulse: short, qualifier: 3}", "found qualifier and pulse"),
         ("tag", "at: 2, type: double, write: {qualifier: 99}", "found 99, expected 0 to 31"),
         ("tag", "at: 2, type: bitstring, write: {mode: select}", "found select, pulse or qualifier"),
-        ("link", "t2: 20s", "found t2 20s with t1 15s, expected t2 below t1"),
+        ("link", "t2: 20s", "found t2 20s with t1 15s, expected t2 less than t1"),
         ("link", "time_zone: Berlin", "found 'Berlin', expected UTC, local, a name such as Europe/Berlin"),
         ("link", "ca: x.pem", "found 'x.pem', which cannot be read (No such file or directory)"),
         ("link", "standby: [10.0.0.5]", "found 10.0.0.5:2404 twice, expected each address once"),
@@ -91,24 +92,24 @@ def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, ty
         ("device", "interrogation: {groups: [17]}", "expected"),
     ],
 )  # fmt: skip
-def test_mistakes_are_said_plainly(tmp_path: Path, where: str, written: str, said: str) -> None:
-    what = {"tag": "at: 300, type: float", where: written}
-    found = faults(tmp_path, what.get("link", ""), what.get("device", ""), what["tag"])
-    assert [line for line in found if said in line], found
+def test_configuration_errors_are_reported(tmp_path: Path, where: str, written: str, said: str) -> None:
+    keys = {"tag": "at: 300, type: float", where: written}
+    errors = faults(tmp_path, keys.get("link", ""), keys.get("device", ""), keys["tag"])
+    assert [line for line in errors if said in line], errors
 
 
-def test_one_station_is_one_device(tmp_path: Path) -> None:
+def test_two_devices_cannot_share_a_common_address(tmp_path: Path) -> None:
     twin = "\n  twin: {link: line, common_address: 3, tags: {c: {at: 3, type: float}}}\n"
     (tmp_path / "gateway.yaml").write_text(SITE % ("", "", "at: 2, type: float") + twin)
-    with pytest.raises(ConfigErrors, match="common address 3, which device rtu has already"):
+    with pytest.raises(ConfigErrors, match="common address 3, which device rtu already uses"):
         compile_site(load(tmp_path, kinds()))
 
 
-def test_the_files_of_tls_are_tried(tmp_path: Path) -> None:
+def test_tls_files_are_checked(tmp_path: Path) -> None:
     (tmp_path / "ca.pem").write_text("no certificate")
-    found = faults(tmp_path, "transport: tls, ca: ca.pem")
-    assert len(found) == 1
-    assert "which holds no certificate" in found[0]
+    errors = faults(tmp_path, "transport: tls, ca: ca.pem")
+    assert len(errors) == 1
+    assert "which contains no certificate" in errors[0]
 
 
 @pytest.mark.parametrize(
@@ -121,12 +122,12 @@ def test_the_files_of_tls_are_tried(tmp_path: Path) -> None:
         (["substation/voltage", "--write", "2"], "substation/voltage is read-only"),
     ],
 )  # fmt: skip
-def test_the_way_of_a_value_is_explained(tmp_path: Path, words: list[str], steps: str) -> None:
+def test_explain_shows_the_path_of_a_value(tmp_path: Path, words: list[str], steps: str) -> None:
     (tmp_path / "gateway.yaml").write_text((HERE / "sample.yaml").read_text())
     tag, *more = words
     result = CliRunner().invoke(cli, ["explain", tag, str(tmp_path), *more])
-    said = " ".join((result.output + str(result.exception or "")).split())
-    assert steps in said, said
+    output = " ".join((result.output + str(result.exception or "")).split())
+    assert steps in output, output
 
 
 BAY = """
@@ -151,11 +152,11 @@ cases:
 """
 
 
-def test_cases_of_a_device_map_hold_or_not(tmp_path: Path) -> None:
+def test_device_map_cases_pass_and_fail(tmp_path: Path) -> None:
     path = tmp_path / "bay.yaml"
     path.write_text(BAY)
     good = CliRunner().invoke(cli, ["test-maps", str(path)])
     assert (good.exit_code, "2 cases, none wrong" in good.output) == (0, True), good.output
     path.write_text(BAY.replace("00 01]", "00 02]").replace('"02"', '"01"'))
-    wrong = CliRunner().invoke(cli, ["test-maps", str(path)])
-    assert wrong.exit_code == 1
+    failed = CliRunner().invoke(cli, ["test-maps", str(path)])
+    assert failed.exit_code == 1

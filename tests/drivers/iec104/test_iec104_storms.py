@@ -1,7 +1,7 @@
-"""A station whose link delays and breaks, a journal that is slow or falls over: no event is missed.
+"""No event is missed when the link delays and breaks and the journal is slow or crashes.
 
-The station keeps what was not confirmed and sends it again; the journal keeps what was committed and forgets
-the rest when the gateway falls over. Every seed is a bug report.
+The station retains unconfirmed events and resends them. The journal keeps committed events and loses the rest
+when the gateway crashes. Every failure can be reproduced from its seed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.virtual_time import run
 pytestmark = pytest.mark.simulation
 
 SEEDS: Final = 200
-BLOCKS: Final = 25  # of seeds, so that each test is short
+BLOCKS: Final = 25  # groups of seeds, to keep each test short
 RECEIVED_BLOCKS: Final = 4
 EVENTS: Final = 120
 STORM_S: Final = 120
@@ -41,12 +41,12 @@ devices: {rtu: {link: line, common_address: 3, tags: {count: {at: 1, type: bitst
 
 
 class Keeper(Station):
-    """Keeps every event until it is confirmed; one connection at a time carries them."""
+    """A station that retains events until they are confirmed and sends them on one connection at a time."""
 
     def __init__(self) -> None:
         super().__init__()
         self.kept: list[int] = []  # not confirmed, in order
-        self.doubtful: set[int] = set()  # went out on a connection that ended before their confirmation
+        self.doubtful: set[int] = set()  # sent on a connection that ended before they were confirmed
         self.carrier: Peer | None = None
 
     def happen(self, number: int) -> None:
@@ -71,11 +71,12 @@ class Keeper(Station):
             super().on_event(peer, event)
 
     def lose(self, peer: Peer) -> None:
-        """The station notices that a connection is gone, or replaced."""
+        """Handle a connection that was lost or replaced."""
         if self.carrier is peer:
             self.carrier = None
         if peer.session.state is not State.DISCONNECTED:
-            unconfirmed = [token for token in peer.session.lost(0)[-1].unconfirmed if isinstance(token, int)]  # type: ignore[union-attr]  # `Lost` comes last
+            # `Lost` comes last
+            unconfirmed = [token for token in peer.session.lost(0)[-1].unconfirmed if isinstance(token, int)]  # type: ignore[union-attr]
             self.doubtful.update(unconfirmed)
 
     def _send(self, peer: Peer, number: int) -> None:
@@ -85,9 +86,9 @@ class Keeper(Station):
 
 
 async def storm(
-    station: Keeper, rng: random.Random, begin: Callable[[], None], end: Callable[[], None]
+    station: Keeper, rng: random.Random, start: Callable[[], None], end: Callable[[], None]
 ) -> None:
-    """Events happen while links break, slow down and fall silent, and the gateway falls over."""
+    """Generate events while links break, slow down and stall, and the gateway crashes."""
     loop = asyncio.get_running_loop()
     until_s, number = loop.time() + STORM_S, 0
     while number < EVENTS or loop.time() < until_s:
@@ -107,7 +108,7 @@ async def storm(
             if wire in station.peers:
                 loop.call_later(rng.choice((0, 0.5, 20)), station.lose, station.peers[wire])
         elif chance < 0.10 and wires:
-            rng.choice(wires).is_stalled = True  # until somebody's t1
+            rng.choice(wires).is_stalled = True  # until t1 expires at either end
         elif chance < 0.13:
             station.network.is_listening = not station.network.is_listening
         elif chance < 0.2:
@@ -115,12 +116,12 @@ async def storm(
         elif chance < 0.23:
             end()
             await asyncio.sleep(rng.uniform(0, 5))
-            begin()
+            start()
     station.network.is_listening, station.delay_s = True, 0.01
 
 
 @seeds(1, of=BLOCKS, name="block")
-def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block: int) -> None:
+def test_events_are_committed_in_order_and_only_unconfirmed_ones_repeat(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:
             weather(seed)
@@ -130,7 +131,7 @@ def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block:
 
 
 @seeds(1, of=RECEIVED_BLOCKS, name="block")
-def test_what_is_acknowledged_on_receipt_is_lost_with_the_gateway_only(block: int) -> None:
+def test_acknowledge_on_receipt_loses_nothing_without_a_crash(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:
             weather(seed, falls=False)
@@ -141,7 +142,7 @@ def test_what_is_acknowledged_on_receipt_is_lost_with_the_gateway_only(block: in
 
 @given(st.integers(min_value=SEEDS, max_value=1 << 32))
 @settings(max_examples=5, deadline=None)
-def test_no_other_weather_loses_an_event(seed: int) -> None:
+def test_random_seeds_lose_no_event(seed: int) -> None:
     weather(seed)
 
 
@@ -151,9 +152,12 @@ def site(link: str) -> LinkParts:
 
 
 def weather(seed: int, *, falls: bool = True) -> None:
-    """`falls`: of the gateway, which acknowledges what is on disk; else it does on receipt."""
+    """Run one simulation.
+
+    With `falls`, the gateway crashes and acknowledges on commit; otherwise it acknowledges on receipt.
+    """
     rng = random.Random(seed)
-    waits = SimpleNamespace(Random=partial(random.Random, seed))  # between attempts to connect
+    waits = SimpleNamespace(Random=partial(random.Random, seed))  # seeded reconnect delays
     parts = site(rng.choice(("", ", standby: [10.0.0.6]")) + ("" if falls else ", acknowledge: received"))
 
     async def main() -> None:
@@ -163,16 +167,16 @@ def weather(seed: int, *, falls: bool = True) -> None:
         writing = loop.create_task(disk.work())
         running: list[asyncio.Task[None]] = []
 
-        def begin() -> None:
+        def start() -> None:
             running.append(loop.create_task(make_driver(parts, sink=disk, clock=PlantClock()).run()))
 
         def end() -> None:
-            """Without a word: the gateway falls over, and its links with it."""
+            """Crash the gateway, dropping its links without notice."""
             disk.waiting.clear()
             running.pop().cancel()
 
-        begin()
-        await storm(station, rng, *((begin, end) if falls else (lambda: None, lambda: None)))
+        start()
+        await storm(station, rng, *((start, end) if falls else (lambda: None, lambda: None)))
         await asyncio.sleep(200)
         assert station.kept == []
         firsts = list(dict.fromkeys(disk.committed))

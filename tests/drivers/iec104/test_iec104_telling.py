@@ -1,4 +1,4 @@
-"""Events on their way into ASDUs: which type, which time, how many in one, and what waits for them."""
+"""Encoding events as ASDUs: type, time tag, packing and acknowledgement."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TIME_NS = 1_771_000_000_123_000_000
 
 
 class Box:
-    """What hears of acknowledgements."""
+    """Records acknowledged entries."""
 
     def __init__(self) -> None:
         self.done: list[int] = []
@@ -36,12 +36,12 @@ def layout_of(*types: str) -> tuple[Layout, dict[int, tuple[ServedObject, ...]]]
     layout = Layout(device="d", scan="s", points=points)
     objects: dict[int, tuple[ServedObject, ...]] = {}
     for column, name in enumerate(types):
-        found = parse_type(name)
-        assert isinstance(found, ObjectType)
+        object_type = parse_type(name)
+        assert isinstance(object_type, ObjectType)
         served = ServedObject(
             point=points[column], layout=layout, column=column, common_address=1, address=10 + column,
-            family=found.family, event_type=event_type_of(found.family, found.type_id),
-            plain_type=plain_type_of(found.family, found.type_id),
+            family=object_type.family, event_type=event_type_of(object_type.family, object_type.type_id),
+            plain_type=plain_type_of(object_type.family, object_type.type_id),
         )  # fmt: skip
         objects[column] = (served,)
     return layout, objects
@@ -49,67 +49,72 @@ def layout_of(*types: str) -> tuple[Layout, dict[int, tuple[ServedObject, ...]]]
 
 def told(types: tuple[str, ...], *batches: dict[str, Any]) -> tuple[list[Asdu], Box, EventEncoder]:
     layout, objects = layout_of(*types)
-    box, found = Box(), []
-    teller = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    box, asdus = Box(), []
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
     for number, batch in enumerate(batches, 1):
-        made = Batch(layout=layout, received_ns=TIME_NS, **batch)
+        built = Batch(layout=layout, received_ns=TIME_NS, **batch)
         position = (1, number)
-        teller.add(
-            Entry(box, after=(1, 0), position=position, batch=made, stream="", is_historical=False)  # type: ignore[arg-type]  # only told of acknowledgements
+        encoder.add(
+            # only told of acknowledgements
+            Entry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False)  # type: ignore[arg-type]
         )
-    teller.close()
-    while (one := teller.take()) is not None:
-        found.append(one.asdu)
-    return found, box, teller
+    encoder.close()
+    while (pending := encoder.take()) is not None:
+        asdus.append(pending.asdu)
+    return asdus, box, encoder
 
 
-def test_events_of_several_entries_share_an_asdu_and_are_done_with_it() -> None:
+def test_entries_share_an_asdu_and_are_acknowledged_with_it() -> None:
     layout, objects = layout_of("float")
     box = Box()
-    teller = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
     for number in range(1, 41):
         batch = Batch(layout=layout, values=(float(number),), received_ns=TIME_NS + number * 10**6)
-        teller.add(
-            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]  # as above
+        encoder.add(
+            # as above
+            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]
         )
-    teller.close()
-    first, second, third = (teller.take() for _ in range(3))
+    encoder.close()
+    first, second, third = (encoder.take() for _ in range(3))
     assert first is not None
     assert second is not None
     assert third is not None
     assert len(first.asdu.addresses) == Codec().room(TypeId.M_ME_TF_1)
-    assert [value for one in (first, second, third) for value in one.asdu.columns[0]] == list(range(1, 41))
+    assert [value for pending in (first, second, third) for value in pending.asdu.columns[0]] == list(
+        range(1, 41)
+    )
     assert box.done == []
-    teller.confirmed(first)
+    encoder.confirmed(first)
     assert box.done == list(range(1, len(first.entries) + 1))
-    teller.put_back([second, third])
-    assert teller.take() is second, "not confirmed: they go first, in their order"
+    encoder.put_back([second, third])
+    assert encoder.take() is second, "not confirmed: they go first, in their order"
 
 
 def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
     layout, objects = layout_of("float")
-    teller = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
-    assert teller.parameters.load(objects[0][0], 5.0, 1) == 1
+    encoder = EventEncoder(objects_of=lambda _: objects, codec=Codec(), zone=Zone(), returns={})
+    assert encoder.parameters.load(objects[0][0], 5.0, 1) == 1
     box, values = Box(), [(1.0, q.GOOD), (2.0, q.GOOD), (2.0, q.BAD), (3.0, q.GOOD), (float("nan"), q.GOOD)]
     for number, (value, quality) in enumerate(values, 1):
         batch = Batch(layout=layout, values=(value,), quality=quality, received_ns=TIME_NS)
-        teller.add(
-            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]  # as above
+        encoder.add(
+            # as above
+            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]
         )
-    teller.close()
-    found = teller.take()
-    assert found is not None
-    assert found.asdu.columns[0][:3] == (1.0, 2.0, 3.0)
-    assert len(found.asdu.addresses) == 4
+    encoder.close()
+    pending = encoder.take()
+    assert pending is not None
+    assert pending.asdu.columns[0][:3] == (1.0, 2.0, 3.0)
+    assert len(pending.asdu.addresses) == 4
     assert box.done == [2], "what is not told is done with at once"
 
 
-def test_a_scan_may_share_by_type_and_events_keep_their_order() -> None:
+def test_scan_is_grouped_by_type_and_events_keep_their_order() -> None:
     types = ("float", "single", "float", "single")
     scan, _, _ = told(types, {"values": (1.0, 0, 2.0, 1)})
-    assert [(one.type_id, one.addresses) for one in scan] == [(30, (11, 13)), (36, (10, 12))]
+    assert [(asdu.type_id, asdu.addresses) for asdu in scan] == [(30, (11, 13)), (36, (10, 12))]
     events, _, _ = told(types, {"values": (1.0, 0, 2.0), "columns": (0, 1, 2), "kind": Kind.EVENT})
-    assert [(one.type_id, one.addresses) for one in events] == [(36, (10,)), (30, (11,)), (36, (12,))]
+    assert [(asdu.type_id, asdu.addresses) for asdu in events] == [(36, (10,)), (30, (11,)), (36, (12,))]
 
 
 @pytest.mark.parametrize(
@@ -122,7 +127,7 @@ def test_a_scan_may_share_by_type_and_events_keep_their_order() -> None:
         (Kind.SCAN, 10**20, q.GOOD, 946_684_800 * 10**9, False, True),
     ],
 )
-def test_times_are_those_of_the_device_or_said_to_be_ours(
+def test_time_tag_is_the_devices_or_marked_as_substituted(
     kind: Kind, source_ns: int | None, quality: int, expected_ns: int, is_substituted: bool, is_invalid: bool
 ) -> None:
     batch = {"values": (1.0,), "kind": kind, "source_time_ns": source_ns, "time_quality": quality}
@@ -132,10 +137,10 @@ def test_times_are_those_of_the_device_or_said_to_be_ours(
     assert (tag.substituted, tag.invalid) == (is_substituted, is_invalid)
 
 
-def test_types_that_were_asked_for_by_name() -> None:
+def test_explicitly_configured_types() -> None:
     row = {"values": (0.5,)}
-    (plain,), _, _ = told(("M_ME_NC_1",), row)
-    assert (plain.type_id, plain.columns) == (13, ((0.5,), (0,)))
+    (untimed,), _, _ = told(("M_ME_NC_1",), row)
+    assert (untimed.type_id, untimed.columns) == (13, ((0.5,), (0,)))
     (short,), _, _ = told(("M_ME_TC_1",), row)
     assert decode_cp24(short.column("time")[0]).millisecond == TIME_NS // 10**6 % 60_000
     (bare,), _, _ = told(("M_ME_ND_1",), row)
@@ -144,14 +149,15 @@ def test_types_that_were_asked_for_by_name() -> None:
     assert (none, box.done) == ([], [1]), "it has no word for a bad value"
 
 
-def test_what_a_type_cannot_hold_is_no_value() -> None:
+def test_out_of_range_value_is_sent_as_invalid() -> None:
     (asdu,), _, _ = told(("scaled",), {"values": (70_000,)})
     assert (asdu.column("sva"), asdu.column("qds")) == ((0,), (0x81,)), "IV and OV"
 
 
-def test_a_layout_that_shows_nowhere_is_done_with() -> None:
+def test_unexposed_layout_is_acknowledged_immediately() -> None:
     layout, _ = layout_of("float")
-    box, teller = Box(), EventEncoder(objects_of=lambda _: {}, codec=Codec(), zone=Zone(), returns={})
+    box, encoder = Box(), EventEncoder(objects_of=lambda _: {}, codec=Codec(), zone=Zone(), returns={})
     batch = Batch(layout=layout, values=(1.0,), received_ns=1)
-    teller.add(Entry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True))  # type: ignore[arg-type]  # as above
-    assert (box.done, len(teller)) == ([9], 0)
+    # as above
+    encoder.add(Entry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True))  # type: ignore[arg-type]
+    assert (box.done, len(encoder)) == ([9], 0)

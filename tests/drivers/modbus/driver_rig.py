@@ -41,7 +41,7 @@ PATIENCE_S = 10.0
 
 
 class Last:
-    """Sink: the last value of every point; `changed` is set by each batch."""
+    """A sink that keeps the last value of every point; each batch sets `changed`."""
 
     def __init__(self) -> None:
         self.points: dict[str, tuple[Value, str]] = {}
@@ -84,7 +84,7 @@ class Last:
 
 async def command(driver: ModbusDriver, tag: str, value: Value) -> CommandResult:
     deadline_ns = SystemClock().monotonic_ns() + 5 * 10**9
-    asked = Command(
+    request = Command(
         id="c",
         device="d",
         tag=tag,
@@ -93,7 +93,7 @@ async def command(driver: ModbusDriver, tag: str, value: Value) -> CommandResult
         received_ns=0,
         deadline_monotonic_ns=deadline_ns,
     )
-    return await driver.execute(asked, lambda: None)
+    return await driver.execute(request, lambda: None)
 
 
 def tags_of(text: str | bytes, **options: str) -> dict[str, dict[str, Any]]:

@@ -1,4 +1,4 @@
-"""libmodbus through ctypes: its server in a thread, its client as calls. The library comes with mbpoll."""
+"""ctypes bindings for libmodbus: a threaded server and a client. The library comes with mbpoll."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.patience import patience
 from tests.peers import require
 
 LOOPBACK = b"127.0.0.1"
-ITEMS = 112  # of each table of the server
+ITEMS = 112  # size of each server table
 _ADU_SIZE_MAX = 260
 
 
@@ -39,7 +39,7 @@ class _Mapping(ctypes.Structure):
 
 
 def library() -> ctypes.CDLL:
-    """The shared library; skips (fails in CI) where it is missing."""
+    """Load the shared library; skip the test (fail in CI) if it is missing."""
     require("mbpoll")
     path = ctypes.util.find_library("modbus")
     if path is None:
@@ -53,10 +53,13 @@ def library() -> ctypes.CDLL:
 
 @contextmanager
 def server() -> Iterator[int]:
-    """ITEMS in each table: coils and inputs every third one on, registers 0, 1, 2 … Yields the port."""
+    """Run a server and yield its port.
+
+    Tables have ITEMS entries: every third bit is on, registers are 0, 1, 2 …
+    """
     lib = library()
     context = ctypes.c_void_p(lib.modbus_new_tcp(LOOPBACK, 0))
-    # After a request that it refuses for its size libmodbus waits this long and throws away what came.
+    # After rejecting a request for its size, libmodbus waits this long and discards its input.
     lib.modbus_set_response_timeout(context, 0, 1000)
     mapping = lib.modbus_mapping_new(ITEMS, ITEMS, ITEMS, ITEMS)
     for number in range(ITEMS):
@@ -95,7 +98,7 @@ def server() -> Iterator[int]:
 
 
 class Client:
-    """A client of libmodbus."""
+    """A libmodbus client."""
 
     def __init__(self, port: int, *, unit: int) -> None:
         self._lib = library()
@@ -104,24 +107,24 @@ class Client:
         assert self._lib.modbus_connect(self._context) == 0, self.error()
 
     def error(self) -> str:
-        """Why the last call failed."""
+        """Return the error message of the last call."""
         return str(self._lib.modbus_strerror(ctypes.get_errno()).decode())
 
     def write_and_read(self, *, write_start: int, values: list[int], start: int, count: int) -> list[int]:
         """Function 23."""
-        written, found = (ctypes.c_uint16 * len(values))(*values), (ctypes.c_uint16 * count)()
+        written, buffer = (ctypes.c_uint16 * len(values))(*values), (ctypes.c_uint16 * count)()
         self._check(
             self._lib.modbus_write_and_read_registers(
-                self._context, write_start, len(values), written, start, count, found
+                self._context, write_start, len(values), written, start, count, buffer
             )
         )
-        return list(found)
+        return list(buffer)
 
     def report_server_id(self) -> bytes:
         """Function 17."""
-        found = (ctypes.c_uint8 * _ADU_SIZE_MAX)()
-        size = self._check(self._lib.modbus_report_slave_id(self._context, _ADU_SIZE_MAX, found))
-        return bytes(found[:size])
+        buffer = (ctypes.c_uint8 * _ADU_SIZE_MAX)()
+        size = self._check(self._lib.modbus_report_slave_id(self._context, _ADU_SIZE_MAX, buffer))
+        return bytes(buffer[:size])
 
     def mask_write(self, address: int, *, and_mask: int, or_mask: int) -> None:
         """Function 22."""
@@ -129,9 +132,9 @@ class Client:
 
     def read(self, start: int, count: int) -> list[int]:
         """Function 3."""
-        found = (ctypes.c_uint16 * count)()
-        self._check(self._lib.modbus_read_registers(self._context, start, count, found))
-        return list(found)
+        buffer = (ctypes.c_uint16 * count)()
+        self._check(self._lib.modbus_read_registers(self._context, start, count, buffer))
+        return list(buffer)
 
     def close(self) -> None:
         self._lib.modbus_close(self._context)

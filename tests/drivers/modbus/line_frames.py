@@ -1,4 +1,4 @@
-"""Frames of serial lines that nobody here made up, and ways to cut them."""
+"""Serial frames from published sources, and ways to split them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FRAMES: Final = [
 
 
 def cuts(data: bytes) -> Iterator[list[bytes]]:
-    """The same bytes: whole, one at a time, in halves, in threes."""
+    """Yield the data whole, byte by byte, in halves and in chunks of three."""
     yield [data]
     yield [data[at : at + 1] for at in range(len(data))]
     yield [data[: len(data) // 2], data[len(data) // 2 :]]

@@ -1,4 +1,4 @@
-"""Meters on a serial line that takes its time: a pseudo-terminal, and the length of each character."""
+"""Meters on a pseudo-terminal that simulates the character timing of a serial line."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ WRITES: Final = (6, 16)
 
 
 class Request(NamedTuple):
-    """What the line carried."""
+    """A request seen on the line."""
 
-    at_ns: int  # of its first character, monotonic
+    at_ns: int  # monotonic time of the first character
     unit: int
     function: int
 
 
 def checksum(data: bytes) -> bytes:
-    """§6.2.2, written here once more on purpose."""
+    """Return the CRC (§6.2.2), deliberately implemented independently of the product."""
     crc = 0xFFFF
     for byte in data:
         crc ^= byte
@@ -35,11 +35,11 @@ def checksum(data: bytes) -> bytes:
 
 
 class Meters:
-    """They answer as one after the other is asked; the dead ones never do. `port` is the other end."""
+    """Meters that respond one request at a time, except the dead ones. Open `port` to reach them."""
 
     def __init__(self, *, baud: int, dead: Collection[int] = (), turnaround_s: float = 0.003) -> None:
         self.requests: Final[list[Request]] = []
-        self.answers: Final[list[Request]] = []  # when each of them had been heard
+        self.answers: Final[list[Request]] = []  # time at which each response was complete
         self.damaged = 0
         self._character_s: Final = CHARACTER_BITS / baud
         self._turnaround_s: Final = turnaround_s
@@ -51,29 +51,29 @@ class Meters:
         self._thread: Final = threading.Thread(target=self._run)
         self._thread.start()
 
-    def exchange_s(self, request_size: int, answer_size: int) -> float:
-        """What a question and its answer take of the line, with the silence behind each."""
-        characters = request_size + answer_size + 2 * SILENCE
+    def exchange_s(self, request_size: int, response_size: int) -> float:
+        """Return the line time of a request and its response, including the gap after each."""
+        characters = request_size + response_size + 2 * SILENCE
         return characters * self._character_s + self._turnaround_s
 
     def close(self) -> None:
-        """The line is cut."""
+        """Close the line."""
         self._is_over = True
         self._thread.join()
         os.close(self._mine)
         os.close(self._other)
 
     def _run(self) -> None:
-        heard = b""
+        received = b""
         while not self._is_over:
             if not select([self._mine], [], [], 0.1)[0]:
-                heard = b""  # a frame has no pause in it
+                received = b""  # a pause discards a partial frame
                 continue
             at_ns = time.monotonic_ns()
-            heard += os.read(self._mine, 512)
-            size = 9 + heard[6] if len(heard) > 6 and heard[1] == 16 else 8
-            if len(heard) >= size:
-                frame, heard = heard[:size], b""
+            received += os.read(self._mine, 512)
+            size = 9 + received[6] if len(received) > 6 and received[1] == 16 else 8
+            if len(received) >= size:
+                frame, received = received[:size], b""
                 self._answer(frame, at_ns)
 
     def _answer(self, frame: bytes, at_ns: int) -> None:
@@ -82,13 +82,15 @@ class Meters:
             return
         request = Request(at_ns, frame[0], frame[1])
         self.requests.append(request)
-        heard_s = at_ns / 1e9 + len(frame) * self._character_s
+        received_s = at_ns / 1e9 + len(frame) * self._character_s
         if request.unit in self._dead:
             return
         count = int.from_bytes(frame[4:6])
-        said = frame[:6] if request.function in WRITES else frame[:2] + bytes([2 * count]) + bytes(2 * count)
-        said += checksum(said)
-        ends_s = heard_s + self._turnaround_s + len(said) * self._character_s
+        response = (
+            frame[:6] if request.function in WRITES else frame[:2] + bytes([2 * count]) + bytes(2 * count)
+        )
+        response += checksum(response)
+        ends_s = received_s + self._turnaround_s + len(response) * self._character_s
         time.sleep(max(0.0, ends_s - time.monotonic()))
-        os.write(self._mine, said)
+        os.write(self._mine, response)
         self.answers.append(request._replace(at_ns=time.monotonic_ns()))

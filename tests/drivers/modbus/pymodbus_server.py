@@ -1,4 +1,4 @@
-"""pymodbus' servers, each in a thread with a loop of its own."""
+"""pymodbus servers, each in a thread with its own event loop."""
 
 from __future__ import annotations
 
@@ -46,9 +46,10 @@ def pymodbus_server(
     words: list[list[int]] | list[dict[int, list[int]]],
     identity: Any = None,
 ) -> Iterator[int]:
-    """One unit; `bits`: coils and inputs, `words`: holding and input registers, from 0. Yields the port.
+    """Run a server with one unit and yield its port.
 
-    `words` with holes between them: by their first address.
+    `bits` are the coils and inputs and `words` the holding and input registers, from address 0. For a table
+    with gaps, pass a dict of blocks by start address.
     """
     from pymodbus import ModbusDeviceIdentification
     from pymodbus.server import ModbusTcpServer
@@ -63,7 +64,7 @@ def pymodbus_server(
                 [SimData(at, values=list(part), datatype=SimType.REGISTERS) for at, part in parts.items()]
             )
         device = SimDevice(id=unit, simdata=tuple(tables))
-        # The identity is one for the process: without its own a server would have that of another test.
+        # The identity is global to the process: without its own, a server would inherit another test's.
         named = identity or ModbusDeviceIdentification()
         return ModbusTcpServer(device, address=(LOOPBACK, 0), identity=named)
 

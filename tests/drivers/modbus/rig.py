@@ -1,4 +1,4 @@
-"""A driver made from YAML, in virtual time, in front of a device that speaks bytes by script."""
+"""A driver built from YAML, running in virtual time against a scripted byte-level device."""
 
 from __future__ import annotations
 
@@ -26,14 +26,16 @@ Request = tuple[int, int, bytes]
 
 
 def frame(transaction: int, unit: int, pdu: bytes) -> bytes:
-    """MODBUS Messaging on TCP/IP Implementation Guide V1.0b §3.1.3, written here once more on purpose."""
+    """Build a frame (MODBUS Messaging on TCP/IP Implementation Guide V1.0b §3.1.3), independently of the
+    product.
+    """
     return struct.pack(">HHHB", transaction, 0, len(pdu) + 1, unit) + pdu
 
 
 class Plc:
-    """Answers by script. `registers[unit]`: address → word, the same for registers and, as bits, for coils.
+    """A scripted device. `registers[unit]` maps addresses to words, which also serve as coils.
 
-    `reply` may be replaced: it gets a request and says the bytes to send, b"" for none.
+    `reply` may be replaced: it takes a request and returns the bytes to send, or b"" for none.
     """
 
     def __init__(self, *units: int, count: int = 200) -> None:
@@ -48,11 +50,11 @@ class Plc:
         self.under_way_max = 0
 
     def times(self, unit: int = 1) -> list[int]:
-        """When it was asked, in ms since the start."""
-        return [(at - 1000 * S) // MS for at, asked, _pdu in self.asked if asked == unit]
+        """Return the times of the unit's requests, in ms since the start."""
+        return [(at - 1000 * S) // MS for at, addressed, _pdu in self.asked if addressed == unit]
 
     def requests(self, *functions: int) -> list[bytes]:
-        """PDUs it got, those of some functions only."""
+        """Return the PDUs received, optionally only those with the given functions."""
         return [pdu for _at, _unit, pdu in self.asked if not functions or pdu[0] in functions]
 
     def _on_data(self, wire: Wire, data: bytes) -> None:
@@ -65,49 +67,49 @@ class Plc:
             self.under_way_max = max(self.under_way_max, self.under_way)
             if unit in self.silent:
                 continue
-            said = self.reply(self, (transaction, unit, pdu))
-            asyncio.get_running_loop().call_later(self.delay_s, self._say, wire, said)
+            response = self.reply(self, (transaction, unit, pdu))
+            asyncio.get_running_loop().call_later(self.delay_s, self._say, wire, response)
 
-    def _say(self, wire: Wire, said: bytes) -> None:
+    def _say(self, wire: Wire, response: bytes) -> None:
         self.under_way -= 1
-        for number, piece in enumerate(self.pieces(said) if said else []):
-            wire.feed_later(piece, number * 0.001)
+        for number, chunk in enumerate(self.pieces(response) if response else []):
+            wire.feed_later(chunk, number * 0.001)
 
     def answer(self, request: Request) -> bytes:
-        """As a device does that knows its registers."""
+        """Return the normal response frame."""
         transaction, unit, pdu = request
         return frame(transaction, unit, self.respond(unit, pdu))
 
     def respond(self, unit: int, pdu: bytes) -> bytes:
-        """The PDU of the answer."""
-        words, function = self.registers[unit], pdu[0]
+        """Return the response PDU."""
+        registers, function = self.registers[unit], pdu[0]
         start, last = struct.unpack(">HH", pdu[1:5])
         count = last if function in {1, 2, 3, 4, 15, 16} else 1
-        if any(address not in words for address in range(start, start + count)):
+        if any(address not in registers for address in range(start, start + count)):
             return bytes((function | 0x80, 2))
         span = range(start, start + count)
         if function in {3, 4}:
-            data = b"".join(struct.pack(">H", words[address]) for address in span)
+            data = b"".join(struct.pack(">H", registers[address]) for address in span)
             return bytes((function, len(data))) + data
         if function in {1, 2}:
-            bits = sum((words[address] & 1) << n for n, address in enumerate(span))
+            bits = sum((registers[address] & 1) << n for n, address in enumerate(span))
             data = bits.to_bytes((count + 7) // 8, "little")
             return bytes((function, len(data))) + data
         if function in {5, 6}:
-            words[start] = int(last == 0xFF00) if function == 5 else last
+            registers[start] = int(last == 0xFF00) if function == 5 else last
         elif function == 16:
-            words.update(zip(span, struct.unpack(f">{count}H", pdu[6:]), strict=True))
+            registers.update(zip(span, struct.unpack(f">{count}H", pdu[6:]), strict=True))
         elif function == 15:
-            words.update({address: pdu[6 + n // 8] >> n % 8 & 1 for n, address in enumerate(span)})
+            registers.update({address: pdu[6 + n // 8] >> n % 8 & 1 for n, address in enumerate(span)})
         elif function == 22:
             and_mask, or_mask = struct.unpack(">HH", pdu[3:7])
-            words[start] = words[start] & and_mask | or_mask & ~and_mask & 0xFFFF
+            registers[start] = registers[start] & and_mask | or_mask & ~and_mask & 0xFFFF
             return pdu
         return pdu[:5]
 
 
 class Shown:
-    """Sink: every batch, and the last value and quality of every point."""
+    """A sink that records every batch, and the last value and quality of every point."""
 
     def __init__(self) -> None:
         self.batches: list[Batch] = []
@@ -151,12 +153,12 @@ class Shown:
         callback()
 
     def of(self, point: str) -> list[tuple[int, Value, str]]:
-        """What was shown of one point."""
+        """Return the history of one point."""
         return [(at, value, text) for at, name, value, text in self.history if name == point]
 
 
 class Rig:
-    """A driver and what stands around it."""
+    """A running driver with its device, sink and clock."""
 
     def __init__(self, driver: ModbusDriver, plc: Plc, shown: Shown, clock: LoopClock) -> None:
         self.driver = driver
@@ -179,7 +181,7 @@ class Rig:
 
 
 def parts_of(text: str, link: str = "plc") -> LinkParts:
-    """The parts of the link `plc` of a configuration; `text` is everything below the first two lines."""
+    """Compile a link; `text` is the configuration without its header."""
     head = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n"
     with TemporaryDirectory() as folder:
         path = Path(folder, "gateway.yaml")
@@ -192,7 +194,7 @@ def parts_of(text: str, link: str = "plc") -> LinkParts:
 def driven(
     text: str, script: Callable[[Rig], Awaitable[None]], *, plc: Plc | None = None, shown: Shown | None = None
 ) -> Rig:
-    """Run a driver in virtual time while `script` does."""
+    """Run a driver in virtual time until `script` finishes."""
     parts = parts_of(text)
     assert parts.problems == ()
 

@@ -1,4 +1,4 @@
-"""A simulator's session in place of a scripted device: for a driver in virtual time."""
+"""A simulator session that replaces the scripted device for a driver in virtual time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.virtual_time import START_NS, now_ns
 
 
 def devices_of(text: str) -> list[DeviceSpec]:
-    """The devices of a configuration; `text` is everything below the first two lines."""
+    """Return the devices of a configuration; `text` is the configuration without its header."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "gateway.yaml")
         path.write_text("version: 1\ngateway: {name: g}\n" + text)
@@ -30,7 +30,7 @@ def devices_of(text: str) -> list[DeviceSpec]:
 
 
 class SimulatedPlc(Plc):
-    """Stands where `rig.Plc` does. `units` may be made to hold values, `faults` to spoil them."""
+    """A replacement for `rig.Plc`. Set values through `units` and inject faults through `faults`."""
 
     def __init__(self, text: str, *, transport: TransportName = "tcp", seed: int = 7) -> None:
         super().__init__()
@@ -44,12 +44,12 @@ class SimulatedPlc(Plc):
         self._place = Place(transport=transport, host="plc")
 
     def fault(self, text: str) -> None:
-        """One more rule."""
+        """Add a fault rule."""
         self.faults.add(parse(text))
 
     def _arrived(self, wire: Wire, data: bytes) -> None:
-        found = self._sessions.get(wire)
-        if found is None:
+        entry = self._sessions.get(wire)
+        if entry is None:
             server = Server(
                 "plc", self.units, self._place, faults=self.faults, clock=LoopClock(),
                 seen=lambda unit, request, answer: self.exchanges.append((unit, request, answer)),
@@ -57,9 +57,9 @@ class SimulatedPlc(Plc):
             session = server.session(lambda _reason: wire.close_by_peer())
             loop = asyncio.get_running_loop()
             alarm = DeadlineTimer(loop=loop, clock=LoopClock(), fire=lambda now: self._due(wire, now))
-            found = self._sessions[wire] = (session, alarm)
+            entry = self._sessions[wire] = (session, alarm)
         try:
-            found[0].receive(data, now_ns())
+            entry[0].receive(data, now_ns())
         except RemoteProtocolError:
             wire.close_by_peer()
             return
@@ -71,7 +71,7 @@ class SimulatedPlc(Plc):
 
     def _flush(self, wire: Wire) -> None:
         session, alarm = self._sessions[wire]
-        for piece in session.to_send(now_ns()):
+        for chunk in session.to_send(now_ns()):
             if wire.is_open:
-                wire.feed(piece)
+                wire.feed(chunk)
         alarm.set(session.deadline_ns())

@@ -1,4 +1,4 @@
-"""Addresses as people write them."""
+"""Parsing of Modbus address notations."""
 
 from __future__ import annotations
 
@@ -45,48 +45,48 @@ def test_addresses(at: object, table: Table, offset: int) -> None:
 @pytest.mark.parametrize(
     ("at", "message"),
     [
-        (40000, "found 40000, expected 40001 to 49999: Modicon numbers count from 1"),
+        (40000, "found 40000, expected 40001 to 49999: Modicon numbers start at 1"),
         (400000, "found 400000, expected 400001 to 465536"),
-        (465537, "found 465537, expected a protocol address"),
+        (465537, "found 465537, expected a zero-based protocol address"),
         ("465537", "found '465537', expected 400001 to 465536"),
         ("00000", "expected 00001 to 09999"),
         (50001, "found 50001, expected a number that begins with 0 (coil)"),
         (20001, "found 20001, expected a number that begins with 0 (coil)"),
         ("hr:70000", "found 'hr:70000', expected hr:0 to hr:65535"),
         ("hr:" + "9" * 5000, "expected hr:0 to hr:65535"),
-        ("4x101", "found '4x101', expected a protocol address from 0 such as \"hr:109\""),
-        ("xx:1", "found 'xx:1', expected one of co, di, hr, ir in front of the colon"),
-        ("hr:-1", "found 'hr:-1', expected a protocol address"),
-        ("hr:", "expected a protocol address"),
-        ("hr:\uff11", "expected a protocol address"),
-        ("", "found '', expected a protocol address"),
+        ("4x101", "found '4x101', expected a zero-based protocol address such as \"hr:109\""),
+        ("xx:1", "found 'xx:1', expected one of co, di, hr, ir before the colon"),
+        ("hr:-1", "found 'hr:-1', expected a zero-based protocol address"),
+        ("hr:", "expected a zero-based protocol address"),
+        ("hr:\uff11", "expected a zero-based protocol address"),
+        ("", "found '', expected a zero-based protocol address"),
         (5, "found 5, expected five or six digits such as 40101 or 400101 (coils as a string"),
         ("4000001", "expected five or six digits"),
-        (-40001, "found -40001, expected a protocol address"),
+        (-40001, "found -40001, expected a zero-based protocol address"),
         (10**41, "found a number of more than 40 digits, expected"),
-        (40101.5, "found the decimal number 40101.5, expected a protocol address"),
-        (40101.0, "a bit of a register is written bit: 3"),
-        (True, "found True (bool), expected a protocol address"),
+        (40101.5, "found the decimal number 40101.5, expected a zero-based protocol address"),
+        (40101.0, "to address a bit of a register, use bit: 3"),
+        (True, "found True (bool), expected a zero-based protocol address"),
         (None, "found None (NoneType), expected"),
         ([40101], "found [40101] (list), expected"),
         ("hr:x" * 5000, "…, expected"),
     ],
 )
-def test_what_is_no_address_is_said(at: object, message: str) -> None:
+def test_invalid_address_is_reported(at: object, message: str) -> None:
     with pytest.raises(ValueError, match="found") as caught:
         parse(at)
     assert message in str(caught.value)
     assert len(str(caught.value)) < 250
 
 
-def test_a_number_too_long_to_print_is_said_too() -> None:
+def test_number_too_long_to_print_is_reported() -> None:
     with pytest.raises(ValueError, match="more than 40 digits"):
         parse(10**5000)
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(st.sampled_from(Table), st.integers(0, 65535))
-def test_every_way_to_write_an_address_is_the_same_address(table: Table, offset: int) -> None:
+def test_all_notations_give_the_same_address(table: Table, offset: int) -> None:
     address = Address(table, offset)
     assert parse(str(address)) == parse(address.modicon) == address
     if table is not CO:

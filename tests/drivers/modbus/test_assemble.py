@@ -1,4 +1,4 @@
-"""From configuration to a driver; and what README and sample say is so."""
+"""Building a driver from the configuration, and checking the README and the sample."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ devices:
 """
 
 
-def test_one_layout_for_each_device_and_class_with_columns_in_the_order_of_addresses() -> None:
+def test_one_layout_per_device_and_scan_class_in_address_order() -> None:
     parts = parts_of(SITE)
     assert parts.problems == ()
-    assert [(one.device, one.scan, [p.tag for p in one.points]) for one in parts.layouts] == [
+    assert [(layout.device, layout.scan, [p.tag for p in layout.points]) for layout in parts.layouts] == [
         ("d1", "fast", ["c", "a", "b"]),
         ("d1", "slow", ["s"]),
         ("d2", "fast", ["c", "a", "b"]),
@@ -44,7 +44,7 @@ def test_one_layout_for_each_device_and_class_with_columns_in_the_order_of_addre
     ]
 
 
-def test_limits_of_the_device_come_before_those_of_the_link() -> None:
+def test_device_limits_override_link_limits() -> None:
     spans = {
         part.device.name: [(block.table, block.start, block.count) for block in part.plan.blocks]
         for part in parts_of(SITE).scans
@@ -52,11 +52,12 @@ def test_limits_of_the_device_come_before_those_of_the_link() -> None:
     }
     holding = Table.HOLDING_REGISTERS
     assert spans["d1"] == [(Table.COILS, 3, 1), (holding, 0, 2), (holding, 8, 1)]  # a hole of 6, 4 allowed
-    assert spans["d2"] == [(Table.COILS, 3, 1), (holding, 0, 2), (holding, 7, 1)]  # of 5, but forbidden
+    # a hole of 5, but forbidden
+    assert spans["d2"] == [(Table.COILS, 3, 1), (holding, 0, 2), (holding, 7, 1)]
 
 
-def test_what_a_scan_costs_is_summed_over_the_devices_of_its_class() -> None:
-    costs = {one.name: (one.every_ns, one.devices, one.requests) for one in parts_of(SITE).costs()}
+def test_scan_cost_is_summed_over_the_devices_of_a_class() -> None:
+    costs = {cost.name: (cost.every_ns, cost.devices, cost.requests) for cost in parts_of(SITE).costs()}
     assert costs == {"fast": (200_000_000, 2, 6), "slow": (60_000_000_000, 2, 2)}
 
 
@@ -69,20 +70,20 @@ def test_a_driver_has_one_device_for_all_its_scan_classes_and_opens_nothing() ->
     assert driver.session.in_flight_max == 3
     assert driver.endpoint.address == "10.0.0.1:502"
     assert driver.endpoint.traffic.connects == 0
-    assert driver.offline_reason("d1") == "its link is not open yet"
+    assert driver.offline_reason("d1") == "the link is not open yet"
 
 
-def test_a_value_that_no_request_can_hold_is_a_problem_of_its_device() -> None:
+def test_value_too_large_for_a_request_is_a_device_problem() -> None:
     parts = parts_of(
         "links: {plc: {driver: modbus, host: a, max_registers: 2}}\nscan: {normal: 1s}\n"
         'devices: {d: {link: plc, unit: 1, tags: {x: {at: "hr:0", type: float64}}}}\n'
     )
     (problem,) = parts.problems
     assert problem.path == ("devices", "d")
-    assert "4 registers that belong together, expected at most 2" in problem.found
+    assert "4 registers that must be read together, expected at most 2" in problem.found
 
 
-# --- what we tell people ------------------------------------------------------------------------------------
+# --- documentation ---
 
 
 def test_the_sample_runs_through_check_and_through_the_planner() -> None:
@@ -96,10 +97,10 @@ def test_the_sample_runs_through_check_and_through_the_planner() -> None:
         assert compile_link(spec, devices, site.scans).problems == ()
 
 
-def test_the_examples_of_the_readme_are_sound(tmp_path: Path) -> None:
+def test_readme_examples_are_valid(tmp_path: Path) -> None:
     blocks = re.findall(r"^```yaml\n(.*?)^```$", (HERE / "README.md").read_text(), re.DOTALL | re.MULTILINE)
     assert blocks
-    for name in ("site.pem", "gw.pem", "gw.key"):  # that an example names
+    for name in ("site.pem", "gw.pem", "gw.key"):  # files that an example refers to
         (tmp_path / name).touch(mode=0o600)
     for block in blocks:
         (tmp_path / "gateway.yaml").write_text(block)
@@ -115,7 +116,7 @@ def test_the_examples_of_the_readme_are_sound(tmp_path: Path) -> None:
         re.MULTILINE,
     ),
 )
-def test_the_addresses_of_the_readme_are_what_it_says(written: str, meant: str) -> None:
+def test_readme_address_table_is_correct(written: str, meant: str) -> None:
     from drivers.modbus.address import parse
 
     for text in re.findall(r"`\"?(\d+)\"?`", written):
@@ -148,7 +149,7 @@ def test_shift_moves_every_tag_its_scale_factor_and_what_is_written() -> None:
     assert (name, target.start) == (("d", "limit"), 100)
 
 
-def test_a_shift_beyond_the_table_is_told_with_the_tag() -> None:
+def test_out_of_range_shift_is_reported_with_the_tag() -> None:
     for shift, tag in (("-40085", "power at hr:40084"), ("30000", "power at hr:40084")):
         (problem,) = parts_of(SHIFTED.replace("-40000", shift)).problems
-        assert problem.found == f"{tag} shifted by {shift}, which is beyond 0 to 65535"
+        assert problem.found == f"{tag} shifted by {shift}, which is outside 0 to 65535"

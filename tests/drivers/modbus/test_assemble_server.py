@@ -1,4 +1,4 @@
-"""What a server's configuration becomes: what is refused, what makes it anew, what it says of itself."""
+"""Building a Modbus server from its configuration: validation, writes and identification."""
 
 from __future__ import annotations
 
@@ -61,10 +61,10 @@ def compiled(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1, h
 
 def problems(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1) -> str:
     try:
-        found = compiled(folder, points, link=link, unit=unit)
+        result = compiled(folder, points, link=link, unit=unit)
     except ConfigErrors as errors:
         return str(errors)
-    return str(found.servers["hmi"].problems)
+    return str(result.servers["hmi"].problems)
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def problems(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1) -
         ("d/n: {at: 'hr:0', type: int16, bad: {value: 0x8000}}", TCP, ""),
         ("d/x: {at: 'hr:0', type: float32, bad: {value: .inf}}", TCP, "found the number inf"),
         ("d/n: {at: 'hr:0', type: bcd16, bad: {value: 12345}}", TCP, "12345"),
-        ("d/run: {at: 'hr:0', bit: 3, bad: {value: 1}}", TCP, "a value for a bool"),
+        ("d/run: {at: 'hr:0', bit: 3, bad: {value: 1}}", TCP, "a value with type bool"),
         ("d/n: {at: 'hr:0', type: uint16, bad: hold}", TCP, "hold without quality"),
         ("d/x: {at: 'hr:0', type: uint16}", TCP, "a float, as uint16"),
         ("d/run: {at: 'hr:0', type: uint16}", TCP, "a bool, as uint16"),
@@ -93,12 +93,12 @@ def problems(folder: Path, points: str = N, *, link: str = TCP, unit: int = 1) -
         ("d/gone: {at: 'hr:0', type: float32}", TCP, "no tag matches"),
     ],
 )
-def test_what_is_taken_and_what_is_refused(points: str, link: str, found: str, tmp_path: Path) -> None:
-    said = problems(tmp_path, points, link=link)
-    assert (found in said) if found else (said == "()"), said
+def test_valid_and_invalid_server_configurations(points: str, link: str, found: str, tmp_path: Path) -> None:
+    errors = problems(tmp_path, points, link=link)
+    assert (found in errors) if found else (errors == "()"), errors
 
 
-def test_a_line_has_units_1_to_247(tmp_path: Path) -> None:
+def test_serial_line_allows_units_1_to_247(tmp_path: Path) -> None:
     link = "transport: rtu, port: /dev/ttyS9, serial: 9600-8E1"
     for unit in (0, 248, 255):
         assert "1 to 247" in problems(tmp_path, link=link, unit=unit)
@@ -113,7 +113,7 @@ def test_the_plan_names_each_server(tmp_path: Path) -> None:
 
 
 class FakeCommandService:
-    """A gatekeeper that says what became of each command by a list, and whether the device is there."""
+    """A fake gatekeeper with scripted command outcomes and device status."""
 
     def __init__(self, *outcomes: Outcome, offline: str = "", cause: RefusalCause | None = None) -> None:
         self.outcomes = list(outcomes)
@@ -140,7 +140,7 @@ class FakeCommandService:
 
 
 class Setup:
-    """A server as its clients see it, without a wire."""
+    """A server and one client, without a transport."""
 
     def __init__(self, folder: Path, points: str, service: FakeCommandService, *, link: str = TCP) -> None:
         parts = compiled(folder, points, link=link).servers["hmi"]
@@ -151,12 +151,12 @@ class Setup:
             launch=lambda _name, work: self.works.append(work),
             clock=SystemClock(),
         )
-        layouts = {one.layout for sheet in parts.units[1].maps.values() for one in sheet.points()}
+        layouts = {entry.layout for sheet in parts.units[1].maps.values() for entry in sheet.points()}
         self.server.bind(Image(layouts).snapshot)
         self.client = Client(self.server, "10.0.0.9", Permission())
 
     def ask(self, pdu: str, *, unit: int = 1) -> str:
-        """The answer, once every command has ended; empty for none."""
+        """Send a PDU and return the response once all commands have finished; empty if there is none."""
         self.client.session.receive(mbap.encode(1, unit, bytes.fromhex(pdu)), 0)
         for work in self.works:
             asyncio.run(work)
@@ -178,7 +178,7 @@ TWO = "d/n: {at: 'hr:0', type: uint16, write: true}\n      d/m: {at: 'hr:1', typ
         ((Outcome.REJECTED,), "no answer", "90 0b", 1),
     ],
 )
-def test_the_first_command_that_fails_ends_the_request_and_says_why(
+def test_first_failed_command_ends_the_request_with_an_exception(
     outcomes: tuple[Outcome, ...], offline: str, answer: str, commands: int, tmp_path: Path
 ) -> None:
     service = FakeCommandService(*outcomes, offline=offline)
@@ -194,7 +194,7 @@ def test_a_value_that_cannot_be_written_is_exception_3(tmp_path: Path) -> None:
 
 
 @reaches("drivers.modbus.server.WRITES_MAX")
-def test_more_points_in_one_write_than_a_request_may_start(tmp_path: Path) -> None:
+def test_write_with_too_many_points_is_rejected(tmp_path: Path) -> None:
     bits = "\n      ".join(f"d/b{n}: {{at: 'co:{n}', write: true}}" for n in range(WRITES_MAX + 1))
     service = FakeCommandService()
     setup = Setup(tmp_path, bits, service)
@@ -204,7 +204,7 @@ def test_more_points_in_one_write_than_a_request_may_start(tmp_path: Path) -> No
     assert len(service.commands) == WRITES_MAX
 
 
-def test_a_unit_that_is_not_served_is_silent_where_that_is_asked_for(tmp_path: Path) -> None:
+def test_unknown_unit_gets_no_response_if_configured(tmp_path: Path) -> None:
     assert Setup(tmp_path, TWO, FakeCommandService()).ask("03 0000 0001", unit=9) == "83 0b"
     assert (
         Setup(tmp_path, TWO, FakeCommandService(), link=f"{TCP}, unknown_unit: silence").ask(
@@ -214,7 +214,7 @@ def test_a_unit_that_is_not_served_is_silent_where_that_is_asked_for(tmp_path: P
     )
 
 
-def test_what_is_configured_reaches_the_listener_and_the_line(tmp_path: Path) -> None:
+def test_settings_reach_the_listener_and_the_serial_line(tmp_path: Path) -> None:
     keys = "allow: [10.0.0.0/8], idle: 5s, connections: 3, full: drop_idle"
     listener = Setup(tmp_path, TWO, FakeCommandService(), link=f"{TCP}, {keys}").server.listener
     assert listener is not None
@@ -227,7 +227,7 @@ def test_what_is_configured_reaches_the_listener_and_the_line(tmp_path: Path) ->
     assert session.has_echo
 
 
-def test_it_says_who_it_is(tmp_path: Path) -> None:
+def test_device_identification(tmp_path: Path) -> None:
     setup = Setup(tmp_path, TWO, FakeCommandService())
     assert bytes.fromhex(setup.ask("2b 0e 01 00")).startswith(
         bytes.fromhex("2b 0e 01 82 00 00 03 00 0c") + b"Edge Gateway\x01\x0cedge-gateway"

@@ -1,4 +1,4 @@
-"""The models of Modbus: what they make of what users write."""
+"""Validation of the Modbus configuration models."""
 
 from __future__ import annotations
 
@@ -24,12 +24,13 @@ from tests.drivers.modbus.driver_rig import tag
 
 
 def said(**keys: Any) -> list[str]:
-    """Paths of the faults between fields."""
+    """Return the paths of a tag's cross-field errors."""
     return [".".join(map(str, problem.path)) for problem in tag(**keys).problems()]
 
 
 def test_the_types_are_those_of_the_codec() -> None:
-    assert set(TypeName.__args__) == {kind.value for kind in DataType} == set(TYPES)  # type: ignore[attr-defined]  # a Literal
+    # a Literal
+    assert set(TypeName.__args__) == {kind.value for kind in DataType} == set(TYPES)  # type: ignore[attr-defined]
 
 
 @pytest.mark.parametrize("name", sorted(TYPES))
@@ -42,15 +43,15 @@ def test_size_and_value_type_are_those_of_the_codec(name: str) -> None:
         keys["length"] = field["length"] = 20
     if name == "bool":
         keys["bit"] = field["bit"] = 3
-    one = tag(**keys)
-    assert (one.count, one.value_type()) == (Field(**field).count, Field(**field).value_type)
-    assert not list(one.problems())
+    model = tag(**keys)
+    assert (model.count, model.value_type()) == (Field(**field).count, Field(**field).value_type)
+    assert not list(model.problems())
 
 
 @pytest.mark.parametrize(
     ("scale", "value_type"), [(0.1, ValueType.FLOAT), (10, ValueType.INT), (2.0, ValueType.INT)]
 )
-def test_whole_values_stay_whole_under_a_whole_scale(scale: float, value_type: ValueType) -> None:
+def test_integer_scale_keeps_integer_type(scale: float, value_type: ValueType) -> None:
     assert tag(scale=scale).value_type() is value_type
     assert (
         tag(scale=scale).value_type()
@@ -75,16 +76,19 @@ def test_a_factor_is_the_decimal_number_that_was_written() -> None:
 def test_orders_have_a_short_and_a_long_form(order: object, name: str) -> None:
     assert tag(order=order).order == name
     if isinstance(order, dict):
-        known = ORDERS[name]
-        assert (known.word.value, known.byte.value) == (order.get("word", "big"), order.get("byte", "big"))
+        expected = ORDERS[name]
+        assert (expected.word.value, expected.byte.value) == (
+            order.get("word", "big"),
+            order.get("byte", "big"),
+        )
 
 
 def test_bits_need_no_type() -> None:
     for keys in ({"at": "co:0"}, {"at": "di:7"}, {"at": "hr:109", "bit": 3}):
-        one = ModbusTag.model_validate(keys)
-        assert one.value_type() is ValueType.BOOL
-        assert one.count == 1
-        assert not list(one.problems())
+        model = ModbusTag.model_validate(keys)
+        assert model.value_type() is ValueType.BOOL
+        assert model.count == 1
+        assert not list(model.problems())
 
 
 @pytest.mark.parametrize(
@@ -105,19 +109,19 @@ def test_bits_need_no_type() -> None:
         ({"type": "string", "length": 8, "scale": 2, "invalid": [0]}, ["scale", "invalid"]),
     ],
 )
-def test_faults_between_fields(keys: dict[str, Any], paths: list[str]) -> None:
+def test_cross_field_errors(keys: dict[str, Any], paths: list[str]) -> None:
     assert said(**keys) == paths
 
 
-def test_what_the_model_lets_pass_the_codec_takes() -> None:
+def test_codec_accepts_what_the_model_accepts() -> None:
     for keys in (
         {"invalid": [0x8000, 5]},
         {"type": "int32", "invalid": [0xFFFFFFFF, -1]},
         {"type": "bcd16", "invalid": [0xFFFF]},
     ):
-        one = tag(**keys)
-        assert not list(one.problems())
-        Field(type=one.data_type, start=one.at.offset, invalid=tuple(one.invalid))
+        model = tag(**keys)
+        assert not list(model.problems())
+        Field(type=model.data_type, start=model.at.offset, invalid=tuple(model.invalid))
 
 
 @pytest.mark.parametrize(
@@ -136,12 +140,12 @@ def test_forbidden_ranges(text: object, span: tuple[Table, int, int]) -> None:
 
 
 @pytest.mark.parametrize("text", ["hr:110-100", "hr:1-ir:5", "hr:", "", "1-2-3", None, 1.5, "hr:1-99999"])
-def test_forbidden_ranges_that_are_none(text: object) -> None:
+def test_invalid_forbidden_ranges(text: object) -> None:
     with pytest.raises(ValidationError):
         ModbusDevice.model_validate({"unit": 1, "forbid": [text]})
 
 
-def test_a_link_names_its_wire_in_one_way() -> None:
+def test_link_address_is_normalised() -> None:
     wires = {
         ModbusLink.model_validate({"driver": "modbus", "host": host}).wire()
         for host in ("PLC.example", "plc.example:502", "plc.EXAMPLE:0502")
@@ -161,10 +165,10 @@ def test_defaults_of_a_link() -> None:
 
 
 def test_zero_is_a_value_that_may_be_written() -> None:
-    one = tag(write={"min": 0, "max": 0})
-    assert one.write is not None
-    assert (one.write.min, one.write.max) == (0, 0)
-    assert not list(one.problems())
+    model = tag(write={"min": 0, "max": 0})
+    assert model.write is not None
+    assert (model.write.min, model.write.max) == (0, 0)
+    assert not list(model.problems())
 
 
 ATOMS = st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=12)
@@ -180,29 +184,31 @@ KEYS = st.sampled_from("at type order scale invalid bit length range deadband en
 @given(VALUES, KEYS)
 def test_any_value_of_any_key_gives_a_tag_or_a_validation_error(value: object, key: str) -> None:
     try:
-        one = tag(**{key: value})
+        model = tag(**{key: value})
     except ValidationError:
         return
-    list(one.problems())
-    assert isinstance(one.at, Address)
+    list(model.problems())
+    assert isinstance(model.at, Address)
 
 
 def link_faults(**keys: Any) -> list[tuple[str, str]]:
-    """Path and finding of the faults of a link."""
+    """Return the path and found value of each link error."""
     link = ModbusLink.model_validate({"driver": "modbus", "host": "10.0.0.1", **keys})
-    return [(".".join(map(str, one.path)), one.found) for one in link.problems()]
+    return [(".".join(map(str, problem.path)), problem.found) for problem in link.problems()]
 
 
-def test_what_two_keys_of_a_link_say_together_is_checked() -> None:
+def test_link_cross_field_errors() -> None:
     assert link_faults() == link_faults(min_timeout="1s", timeout="1s") == []
-    assert link_faults(min_timeout="2s", timeout="1s") == [("min_timeout", "min_timeout 2s above timeout")]
+    assert link_faults(min_timeout="2s", timeout="1s") == [
+        ("min_timeout", "min_timeout 2s greater than timeout")
+    ]
     assert link_faults(reconnect={"min": "2s", "max": "1s"}) == [("reconnect", "min 2s above max 1s")]
     assert link_faults(transport="tls", cert="us.pem") == [("cert", "cert without key_file")]
 
 
-def test_the_echo_of_a_write_is_taken_off_where_it_is_configured_and_only_there() -> None:
-    """A write is answered by its own repetition: without `echo` the echo is the answer."""
-    answered = {}
+def test_write_echo_is_discarded_only_if_configured() -> None:
+    """A write response repeats the request, so without `echo` the echo counts as the response."""
+    event_counts = {}
     for echo in (False, True):
         session = make_session(
             ModbusLink.model_validate(
@@ -211,5 +217,5 @@ def test_the_echo_of_a_write_is_taken_off_where_it_is_configured_and_only_there(
         )
         session.request(1, bytes.fromhex("06 0001 0005"), token=1, timeout_ns=10**9, now_ns=10**12)
         (frame,) = session.to_send(10**12)
-        answered[echo] = [len(session.receive(frame, 10**12)), len(session.receive(frame, 10**12))]
-    assert answered == {False: [1, 0], True: [0, 1]}
+        event_counts[echo] = [len(session.receive(frame, 10**12)), len(session.receive(frame, 10**12))]
+    assert event_counts == {False: [1, 0], True: [0, 1]}

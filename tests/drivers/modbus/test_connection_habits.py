@@ -1,4 +1,6 @@
-"""Devices that have their own way with connections: slow after connecting, closing, mute on an old one."""
+"""Devices with connection quirks: slow after connecting, closing early, or unresponsive on an
+old connection.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ ONE = 'devices: {d: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16, wr
 
 
 class SlowAfterConnect(Plc):
-    """Mute for as long as a connection lives where it is asked within a second of connecting."""
+    """Never responds on a connection that gets a request within a second of connecting."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -30,14 +32,14 @@ class SlowAfterConnect(Plc):
         self._mute: set[int] = set()
 
     def answer_the_patient(self, request: Request) -> bytes:
-        """Nothing to others."""
+        """Respond only if the client waited after connecting."""
         number = len(self.network.wires)
         if now_ns() - self.network.attempts_ns[-1] < S:
             self._mute.add(number)
         return b"" if number in self._mute else self.answer(request)
 
 
-def test_nothing_is_asked_within_the_pause_after_connect() -> None:
+def test_no_request_during_pause_after_connect() -> None:
     plc = SlowAfterConnect()
 
     async def script(rig: Rig) -> None:
@@ -65,9 +67,9 @@ def test_tools_keep_the_pause_after_connect_too() -> None:
 
     async def main() -> None:
         plc.network.install()
-        async with OneShotClient(ModbusLink.model_validate(keys), clock=LoopClock()) as asker:
-            question = pdu.read(pdu.Table.HOLDING_REGISTERS, start=0, count=1)
-            exchange = await asker.ask(1, question, timeout_ns=S)
+        async with OneShotClient(ModbusLink.model_validate(keys), clock=LoopClock()) as client:
+            request = pdu.read(pdu.Table.HOLDING_REGISTERS, start=0, count=1)
+            exchange = await client.ask(1, request, timeout_ns=S)
             assert isinstance(exchange.event, Answer)
 
     run(main())
@@ -80,7 +82,7 @@ MANY = 'devices: {d: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16, w
 
 
 class Closing(Plc):
-    """Closes a connection behind `after` answers, or once it was idle for `idle_s`."""
+    """Closes a connection after `after` responses, or when it has been idle for `idle_s`."""
 
     def __init__(self, *units: int, after: int = 0, idle_s: float = 0) -> None:
         super().__init__(*units)
@@ -91,7 +93,7 @@ class Closing(Plc):
         self.reply = Closing.answer_and_close
 
     def answer_and_close(self, request: Request) -> bytes:
-        """As any device does, and then the habit."""
+        """Respond normally, then schedule the close."""
         loop, wire = asyncio.get_running_loop(), self.network.wire
         if self._known != len(self.network.wires):
             self._known, self.answers = len(self.network.wires), 0
@@ -104,11 +106,11 @@ class Closing(Plc):
             loop.call_later(self.idle_s, self._close_idle, len(self.asked))
         return self.answer(request)
 
-    def _close_idle(self, asked: int) -> None:
-        """Also a connection on which nothing was asked at all."""
-        if len(self.asked) == asked and self.network.wire.is_open:
+    def _close_idle(self, request_count: int) -> None:
+        """Close the connection if it is idle, even if it never had a request."""
+        if len(self.asked) == request_count and self.network.wire.is_open:
             self.network.wire.close_by_peer()
-            asyncio.get_running_loop().call_later(self.idle_s, self._close_idle, asked)
+            asyncio.get_running_loop().call_later(self.idle_s, self._close_idle, request_count)
 
 
 def qualities(rig: Rig) -> set[str]:
@@ -118,7 +120,7 @@ def qualities(rig: Rig) -> set[str]:
 @pytest.mark.parametrize("depth", [1, 4])
 @pytest.mark.parametrize("attempts", [1, 3])
 @pytest.mark.parametrize("after", [1, 3, 25])
-def test_a_device_that_closes_behind_some_answers_is_good_all_the_time(
+def test_device_that_closes_after_some_responses_stays_good(
     after: int, attempts: int, depth: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -135,8 +137,8 @@ def test_a_device_that_closes_behind_some_answers_is_good_all_the_time(
 
 @pytest.mark.parametrize("depth", [1, 4])
 @pytest.mark.parametrize("after", [1, 3])
-def test_commands_reach_a_device_that_closes_behind_some_answers(after: int, depth: int) -> None:
-    """A write that meets the end of a connection would be unknown: it goes over a new one."""
+def test_commands_reach_device_that_closes_after_some_responses(after: int, depth: int) -> None:
+    """A write that coincides with the close would have an unknown outcome, so it uses a new connection."""
     plc = Closing(after=after)
     plc.delay_s = 0.03
 
@@ -153,7 +155,7 @@ def test_commands_reach_a_device_that_closes_behind_some_answers(after: int, dep
     driven(site, script, plc=plc)
 
 
-def test_a_device_that_closes_idle_connections_is_good_and_connected_only_when_it_is_asked() -> None:
+def test_device_that_closes_idle_connections_is_connected_on_demand() -> None:
     plc = Closing(idle_s=1)
 
     async def script(rig: Rig) -> None:
@@ -169,7 +171,7 @@ def test_a_device_that_closes_idle_connections_is_good_and_connected_only_when_i
         plc.network.is_listening = False
         await asyncio.sleep(11)
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
-        assert rig.driver.devices["d"].reason == "connection refused: nothing listens there"
+        assert rig.driver.devices["d"].reason == "connection refused: nothing is listening on that port"
         plc.network.is_listening = True
         await asyncio.sleep(61)
         assert rig.shown.points["d/a"] == (5, "good")
@@ -177,8 +179,8 @@ def test_a_device_that_closes_idle_connections_is_good_and_connected_only_when_i
     driven(LINK % "" + "scan: {normal: 10s}\n" + ONE, script, plc=plc)
 
 
-def test_a_peer_that_closes_every_connection_instead_of_an_answer_is_down_and_is_not_flooded() -> None:
-    """As one does that takes a single connection, which another client has."""
+def test_peer_that_closes_without_responding_is_down_and_not_flooded() -> None:
+    """Like a device that accepts only one connection, which another client holds."""
     plc = Plc()
 
     def close(device: Plc, request: Request) -> bytes:
@@ -191,7 +193,7 @@ def test_a_peer_that_closes_every_connection_instead_of_an_answer_is_down_and_is
         await asyncio.sleep(3)
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
         assert rig.driver.endpoint.state is not LinkState.UP
-        reason = "closed by peer instead of an answer; the device may take one client only"
+        reason = "closed by peer without a response; the device may accept only one client"
         assert rig.driver.devices["d"].reason == rig.driver.endpoint.last_error == reason
         await asyncio.sleep(300)
         assert len(plc.network.wires) < 20
@@ -202,7 +204,7 @@ def test_a_peer_that_closes_every_connection_instead_of_an_answer_is_down_and_is
     driven(LINK % "" + ONE, script, plc=plc)
 
 
-def test_a_dead_unit_behind_connections_that_are_closed_all_the_time_is_still_left_alone() -> None:
+def test_dead_unit_is_demoted_although_connections_keep_closing() -> None:
     plc = Closing(1, 2, after=1)
     site = "".join(
         f'  d{n}: {{link: plc, unit: {n}, tags: {{a: {{at: "hr:0", type: uint16}}}}}}\n' for n in (1, 2)
@@ -221,7 +223,7 @@ def test_a_dead_unit_behind_connections_that_are_closed_all_the_time_is_still_le
     driven(LINK % "" + "devices:\n" + site, script, plc=plc)
 
 
-def test_a_gateway_that_closes_where_a_unit_is_silent_costs_the_other_units_nothing() -> None:
+def test_gateway_that_closes_for_a_dead_unit_does_not_affect_others() -> None:
     plc = Plc(1, 2)
     site = "".join(
         f'  d{n}: {{link: plc, unit: {n}, tags: {{a: {{at: "hr:0", type: uint16}}}}}}\n' for n in (1, 2)
@@ -240,7 +242,7 @@ def test_a_gateway_that_closes_where_a_unit_is_silent_costs_the_other_units_noth
         assert rig.shown.points == {"d1/a": (7, "good"), "d2/a": (None, "bad/comm-lost")}
         assert {text for _at, _value, text in rig.shown.of("d1/a")} == {"good"}
         assert len(rig.shown.of("d1/a")) >= 115
-        assert rig.driver.devices["d2"].reason == "the connection is closed instead of an answer"
+        assert rig.driver.devices["d2"].reason == "connection closed without a response"
         plc.reply = Plc.answer
         await asyncio.sleep(31)
         assert rig.shown.points["d2/a"] == (7, "good")
@@ -248,11 +250,11 @@ def test_a_gateway_that_closes_where_a_unit_is_silent_costs_the_other_units_noth
     driven(LINK % "" + "devices:\n" + site, script, plc=plc)
 
 
-# --- connections that went mute -----------------------------------------------------------------------------
+# --- connections that stop responding ---
 
 
 class Mute(Plc):
-    """Answers only on connections from number `alive` on."""
+    """Responds only on connection number `alive` and later ones."""
 
     alive = 1
 
@@ -262,7 +264,7 @@ class Mute(Plc):
 
 
 @pytest.mark.parametrize("depth", [1, 4])
-def test_a_connection_that_went_mute_is_replaced_before_a_value_is_bad(
+def test_unresponsive_connection_is_replaced_before_values_turn_bad(
     depth: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     plc = Mute()
@@ -276,11 +278,11 @@ def test_a_connection_that_went_mute_is_replaced_before_a_value_is_bad(
 
     driven(LINK % f", max_in_flight: {depth}" + MANY % "", script, plc=plc)
     assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == [
-        "nothing is answered on this connection any more, it is replaced"
+        "connection stopped responding; reconnecting"
     ]
 
 
-def test_of_several_units_another_one_is_asked_before_the_connection_is_given_up() -> None:
+def test_another_unit_is_probed_before_the_connection_is_replaced() -> None:
     plc = Mute(1, 2, 3)
     site = "".join(
         f'  d{n}: {{link: plc, unit: {n}, tags: {{a: {{at: "hr:0", type: uint16, scan: {scan}}}}}}}\n'
@@ -306,7 +308,7 @@ def test_of_several_units_another_one_is_asked_before_the_connection_is_given_up
     driven(LINK % "" + "scan: {slow: 1h}\ndevices:\n" + site, script, plc=plc)
 
 
-def test_many_units_that_fall_silent_together_are_bad_soon_and_back_together() -> None:
+def test_units_that_fail_together_turn_bad_quickly_and_recover_together() -> None:
     units = range(1, 21)
     plc = Plc(*units)
     site = "".join(
@@ -316,7 +318,7 @@ def test_many_units_that_fall_silent_together_are_bad_soon_and_back_together() -
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
         plc.silent = set(units)
-        await asyncio.sleep(16)  # a time-out for each of them, not three
+        await asyncio.sleep(16)  # one timeout for each, not three
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
         await asyncio.sleep(100)
         plc.silent = set()
@@ -342,8 +344,8 @@ def test_a_dead_device_behind_a_live_connection_costs_few_connections() -> None:
     driven(LINK % "" + ONE, script, plc=plc)
 
 
-def test_a_device_that_begins_to_answer_is_asked_at_once() -> None:
-    """As one that serves one client after the other."""
+def test_device_that_starts_responding_is_polled_immediately() -> None:
+    """Like a device that serves one client at a time."""
     plc = Plc()
     waiting: list[bytes] = []
     plc.reply = lambda device, request: waiting.append(device.answer(request)) or b""
@@ -359,7 +361,7 @@ def test_a_device_that_begins_to_answer_is_asked_at_once() -> None:
     driven(LINK % "" + ONE, script, plc=plc)
 
 
-def test_a_device_that_wants_a_pause_after_connecting_is_read_without_the_key_too(
+def test_device_needing_pause_after_connect_is_read_without_the_setting(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, "drivers.modbus")
@@ -372,7 +374,7 @@ def test_a_device_that_wants_a_pause_after_connecting_is_read_without_the_key_to
     assert len([record for record in caplog.records if "pause_after_connect" in record.message]) == 1
 
 
-def test_commands_find_out_that_a_connection_went_mute() -> None:
+def test_commands_detect_an_unresponsive_connection() -> None:
     plc = Mute()
 
     async def script(rig: Rig) -> None:
@@ -387,19 +389,21 @@ def test_commands_find_out_that_a_connection_went_mute() -> None:
     driven(LINK % "" + "scan: {normal: 1h}\n" + ONE, script, plc=plc)
 
 
-# --- a device is one thing ----------------------------------------------------------------------------------
+# --- a device fails as a whole ---
 
 
 @pytest.mark.parametrize("attempts", [1, 3])
-def test_all_tags_of_a_device_that_falls_silent_in_a_scan_are_bad_together(attempts: int) -> None:
-    """Those read before in that scan, and those of its other scan classes."""
+def test_all_tags_turn_bad_when_device_stops_responding_during_a_scan(attempts: int) -> None:
+    """This includes tags already read in that scan, and those of other scan classes."""
     plc = Plc()
     slow = ', s: {at: "hr:15", type: uint16, scan: slow}}}}\n'
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
-        asked = len(plc.asked)
-        plc.reply = lambda device, request: device.answer(request) if len(device.asked) < asked + 5 else b""
+        request_count = len(plc.asked)
+        plc.reply = lambda device, request: (
+            device.answer(request) if len(device.asked) < request_count + 5 else b""
+        )
         while "bad/comm-lost" not in {text for _value, text in rig.shown.points.values()}:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
@@ -411,45 +415,43 @@ def test_all_tags_of_a_device_that_falls_silent_in_a_scan_are_bad_together(attem
     driven(LINK % f", attempts: {attempts}" + site, script, plc=plc)
 
 
-# --- transaction numbers ------------------------------------------------------------------------------------
+# --- transaction ids ---
 
 OWN_NUMBERS = {
-    "always 0": lambda _asked, _before: 0,
-    "always 1": lambda _asked, _before: 1,
-    "that of the request before": lambda _asked, before: before,
+    "always 0": lambda _requested, _before: 0,
+    "always 1": lambda _requested, _before: 1,
+    "that of the request before": lambda _requested, before: before,
 }
 
 
-def numbering(how: str) -> Plc:
-    """A device with transaction identifiers of its own."""
+def numbering(scheme: str) -> Plc:
+    """Return a device that responds with wrong transaction ids."""
     plc, before = Plc(), [0]
 
     def reply(device: Plc, request: Request) -> bytes:
-        number, unit, question = request
-        said, before[0] = OWN_NUMBERS[how](number, before[0]), number
-        return frame(said, unit, device.respond(unit, question))
+        number, unit, request_pdu = request
+        response_id, before[0] = OWN_NUMBERS[scheme](number, before[0]), number
+        return frame(response_id, unit, device.respond(unit, request_pdu))
 
     plc.reply = reply
     return plc
 
 
 @pytest.mark.parametrize("how", OWN_NUMBERS)
-def test_answers_with_a_number_of_their_own_are_named_as_that(
-    how: str, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_wrong_transaction_ids_are_reported(how: str, caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(100)
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
-        assert "wrong answer: found transaction id " in rig.driver.devices["d"].reason
+        assert "unexpected response: found transaction id " in rig.driver.devices["d"].reason
         assert len(rig.plc.network.wires) == 1, "the connection is not to blame"
 
     driven(LINK % "" + ONE, script, plc=numbering(how))
     (line,) = [record for record in caplog.records if record.levelno >= logging.WARNING]
-    assert "`ignore_transaction_id: true` at the link" in line.__dict__["reason"]
+    assert "`ignore_transaction_id: true` on the link" in line.__dict__["reason"]
 
 
 @pytest.mark.parametrize("how", OWN_NUMBERS)
-def test_answers_with_a_number_of_their_own_are_taken_where_that_is_allowed(how: str) -> None:
+def test_wrong_transaction_ids_are_accepted_if_configured(how: str) -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10.5)
         assert qualities(rig) == {"good"}
@@ -460,7 +462,7 @@ def test_answers_with_a_number_of_their_own_are_taken_where_that_is_allowed(how:
     driven(site, script, plc=numbering(how))
 
 
-def test_without_numbers_a_late_answer_is_never_taken_for_another() -> None:
+def test_late_response_is_never_mismatched_when_ids_are_ignored() -> None:
     plc = numbering("always 0")
     plc.registers[1].update({address: address for address in range(200)})
 
@@ -476,35 +478,35 @@ def test_without_numbers_a_late_answer_is_never_taken_for_another() -> None:
     driven(LINK % ", ignore_transaction_id: true" + MANY % "", script, plc=plc)
 
 
-def test_answers_that_come_late_or_twice_are_not_called_wrongly_numbered() -> None:
+def test_late_or_duplicate_responses_are_not_reported_as_wrong_ids() -> None:
     plc = Plc()
     plc.delay_s = 0.7
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(3)
-        assert rig.driver.devices["d"].reason == "no answer within 500 ms"
+        assert rig.driver.devices["d"].reason == "no response within 500 ms"
         plc.delay_s = 0
         plc.reply = lambda device, request: 2 * device.answer(request)
         await asyncio.sleep(60)
         assert rig.shown.points["d/a"] == (7, "good")
         plc.reply = lambda _device, _request: b""
         await asyncio.sleep(3)
-        assert rig.driver.devices["d"].reason == "no answer within 500 ms"
+        assert rig.driver.devices["d"].reason == "no response within 500 ms"
 
     driven(LINK % "" + ONE, script, plc=plc)
 
 
-# --- answers of the wrong length ----------------------------------------------------------------------------
+# --- responses of the wrong length ---
 
 
-def test_a_device_that_cuts_long_answers_short_is_read_in_parts() -> None:
+def test_device_that_truncates_long_responses_is_read_in_parts() -> None:
     plc = Plc()
     tags = ", ".join(f't{n}: {{at: "hr:{n}", type: uint16}}' for n in range(40))
 
     def short(device: Plc, request: Request) -> bytes:
-        answer = device.respond(request[1], request[2])
-        data = answer[2:][:20]
-        return frame(request[0], request[1], bytes((answer[0], len(data))) + data)
+        response = device.respond(request[1], request[2])
+        data = response[2:][:20]
+        return frame(request[0], request[1], bytes((response[0], len(data))) + data)
 
     plc.reply = short
 
@@ -515,22 +517,22 @@ def test_a_device_that_cuts_long_answers_short_is_read_in_parts() -> None:
     driven(LINK % "" + f"devices: {{d: {{link: plc, unit: 1, tags: {{{tags}}}}}}}\n", script, plc=plc)
 
 
-def test_one_register_that_is_answered_wrong_does_not_take_the_others_away() -> None:
+def test_bad_response_for_one_register_does_not_affect_others() -> None:
     plc = Plc()
 
-    def wrong(device: Plc, request: Request) -> bytes:
-        answer = device.respond(request[1], request[2])
+    def corrupt(device: Plc, request: Request) -> bytes:
+        response = device.respond(request[1], request[2])
         is_hit = request[2][:3] <= b"\x03\0\x28" and request[2][2] + request[2][4] > 40  # register 40
-        return frame(request[0], request[1], answer + b"\0" if is_hit else answer)
+        return frame(request[0], request[1], response + b"\0" if is_hit else response)
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
-        plc.reply = wrong
+        plc.reply = corrupt
         await asyncio.sleep(60)
         bad = {name: text for name, (_value, text) in rig.shown.points.items() if text != "good"}
         assert bad == {"d/b2": "bad/device-failure"}
         assert {text for _at, _value, text in rig.shown.of("d/a")} == {"good"}
-        assert "hr:40: wrong answer" in rig.driver.devices["d"].reason
+        assert "hr:40: unexpected response" in rig.driver.devices["d"].reason
         plc.reply = Plc.answer
         await asyncio.sleep(61)
         assert set(rig.shown.points.values()) == {(7, "good")}
@@ -538,10 +540,10 @@ def test_one_register_that_is_answered_wrong_does_not_take_the_others_away() -> 
     driven(LINK % "" + MANY % "", script, plc=plc)
 
 
-# --- asked out of turn --------------------------------------------------------------------------------------
+# --- reads on demand ---
 
 
-def test_a_device_that_is_left_alone_is_asked_at_once_where_somebody_wants_to_know() -> None:
+def test_read_now_polls_a_demoted_device_immediately() -> None:
     plc = Plc(1, 2)
     site = (
         'devices:\n  d: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16}}}\n'
@@ -560,7 +562,7 @@ def test_a_device_that_is_left_alone_is_asked_at_once_where_somebody_wants_to_kn
     driven(LINK % "" + site, script, plc=plc)
 
 
-def test_a_link_that_is_down_is_tried_at_once_where_somebody_wants_to_know() -> None:
+def test_read_now_reconnects_immediately() -> None:
     plc = Plc()
 
     async def script(rig: Rig) -> None:

@@ -1,4 +1,4 @@
-"""The driver in front of devices that are gone, slow, wrong or rude: never a lie, never a standstill."""
+"""The driver never publishes a false value or stalls when devices are absent, slow or faulty."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ devices:
 """
 
 
-# --- reaching it --------------------------------------------------------------------------------------------
+# --- connecting ---
 
 
-def test_an_unreachable_host_is_told_once_and_read_whole_as_soon_as_it_is_there() -> None:
+def test_unreachable_host_is_reported_once_and_fully_read_on_recovery() -> None:
     plc = Plc()
     plc.network.is_listening = False
 
@@ -39,7 +39,7 @@ def test_an_unreachable_host_is_told_once_and_read_whole_as_soon_as_it_is_there(
         await asyncio.sleep(30)
         assert rig.shown.points == {"d/a": LOST, "d/b": LOST, "d/s": LOST}
         assert len(rig.shown.batches) == 2  # one for each scan class, not one for each second
-        assert "nothing listens there" in rig.driver.offline_reason("d")
+        assert "nothing is listening on that port" in rig.driver.offline_reason("d")
         plc.network.is_listening = True
         await asyncio.sleep(11)
         assert rig.shown.points == {"d/a": (7, "good"), "d/b": (7 << 16 | 7, "good"), "d/s": (7, "good")}
@@ -48,14 +48,14 @@ def test_an_unreachable_host_is_told_once_and_read_whole_as_soon_as_it_is_there(
     driven(ONE, script, plc=plc)
 
 
-def test_no_flash_of_bad_while_the_first_connection_is_made_and_no_wait_for_slow_scans() -> None:
+def test_no_bad_values_while_connecting_and_slow_scans_start_immediately() -> None:
     plc = Plc()
     plc.network.is_reachable = False
 
     async def script(rig: Rig) -> None:
-        await asyncio.sleep(0.9)  # the connection still is being made, slots went by
+        await asyncio.sleep(0.9)  # still connecting; scan slots have passed
         assert rig.shown.batches == []
-        assert rig.driver.offline_reason("d") == "its link is not open yet"
+        assert rig.driver.offline_reason("d") == "the link is not open yet"
         plc.network.is_reachable = True
         await asyncio.sleep(3)
         first = {point: texts[0][2] for point in ("d/a", "d/s") if (texts := rig.shown.of(point))}
@@ -72,7 +72,7 @@ def test_no_flash_of_bad_while_the_first_connection_is_made_and_no_wait_for_slow
     driven(ONE, quick)
 
 
-def test_a_lost_link_makes_everything_bad_at_once_and_everything_is_read_when_it_is_back() -> None:
+def test_lost_link_turns_everything_bad_and_reconnect_reads_everything() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
         rig.plc.network.is_listening = False
@@ -83,7 +83,7 @@ def test_a_lost_link_makes_everything_bad_at_once_and_everything_is_read_when_it
         await asyncio.sleep(20)
         assert len(rig.shown.batches) == count  # once
         (device,) = rig.driver.devices.values()
-        assert device.reason == "connection refused: nothing listens there"
+        assert device.reason == "connection refused: nothing is listening on that port"
         rig.plc.network.is_listening = True
         await asyncio.sleep(11)
         assert rig.shown.points["d/s"] == (7, "good")
@@ -92,8 +92,8 @@ def test_a_lost_link_makes_everything_bad_at_once_and_everything_is_read_when_it
     driven(ONE, script)
 
 
-def test_a_stop_says_nothing_about_the_devices() -> None:
-    """With requests under way and more of them waiting."""
+def test_stop_does_not_change_quality() -> None:
+    """Stop with requests in flight and more queued."""
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(5.5)
@@ -110,11 +110,11 @@ def test_a_stop_says_nothing_about_the_devices() -> None:
     driven(two_blocks, script)
 
 
-# --- what it answers ----------------------------------------------------------------------------------------
+# --- responses ---
 
 
 @pytest.mark.parametrize("size", [1, 2, 6, 7, 8, 50], ids=lambda size: f"{size} bytes")
-def test_a_slow_trickle_is_read_right(size: int) -> None:
+def test_fragmented_response_is_read_correctly(size: int) -> None:
     plc = Plc()
     plc.registers[1][0] = 4711
     plc.pieces = lambda data: [data[at : at + size] for at in range(0, len(data), size)]
@@ -128,24 +128,27 @@ def test_a_slow_trickle_is_read_right(size: int) -> None:
 
 
 @pytest.mark.parametrize("is_rest_sent", [True, False], ids=["rest comes late", "rest never comes"])
-def test_half_a_frame_and_then_nothing_is_no_value(is_rest_sent: bool) -> None:
-    """The rest of it is no answer to a later question; without it the stream is out of step and given up."""
+def test_partial_frame_gives_no_value(is_rest_sent: bool) -> None:
+    """The remainder must not match a later request.
+
+    If it never comes, the stream is out of sync and is dropped.
+    """
     plc = Plc()
     rest: list[bytes] = []
 
     def half(device: Plc, request: Request) -> bytes:
-        whole = Plc.answer(device, request)
+        response = Plc.answer(device, request)
         if len(device.asked) == 1:
-            rest.append(whole[10:])
-            return whole[:10]
-        return (rest.pop() if rest and is_rest_sent else b"") + whole
+            rest.append(response[10:])
+            return response[:10]
+        return (rest.pop() if rest and is_rest_sent else b"") + response
 
     plc.reply = half
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.45)
         assert rig.shown.batches == []
-        rig.plc.registers[1][0] = 8  # the half frame says 7
+        rig.plc.registers[1][0] = 8  # the partial frame contains 7
         await asyncio.sleep(10)
         counters = rig.driver.session.counters
         assert (counters.timeouts, counters.late, counters.garbage) == (1, 1, 0 if is_rest_sent else 1)
@@ -155,7 +158,7 @@ def test_half_a_frame_and_then_nothing_is_no_value(is_rest_sent: bool) -> None:
     driven(ONE, script, plc=plc)
 
 
-def test_a_late_answer_is_dropped_counted_and_never_taken_for_another() -> None:
+def test_late_response_is_dropped_counted_and_never_mismatched() -> None:
     plc = Plc()
 
     def late(device: Plc, request: Request) -> bytes:
@@ -167,7 +170,7 @@ def test_a_late_answer_is_dropped_counted_and_never_taken_for_another() -> None:
         return Plc.answer(device, request)
 
     plc.reply = late
-    plc.delay_s = 0.35  # the second question is open while the answer to the first arrives
+    plc.delay_s = 0.35  # the second request is pending when the first response arrives
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
@@ -181,31 +184,33 @@ def test_a_late_answer_is_dropped_counted_and_never_taken_for_another() -> None:
 RUDE = {
     "wrong unit": (
         lambda t, u, pdu: frame(t, u + 1, pdu),
-        "wrong answer: found unit 2, 8 bytes 03 06 00 07 00 07 00 07, expected unit 1, 8 bytes",
+        "unexpected response: found unit 2, 8 bytes 03 06 00 07 00 07 00 07, expected unit 1, 8 bytes",
     ),
     "wrong transaction": (
         lambda t, u, pdu: frame(t ^ 0x8000, u, pdu),
-        "wrong answer: found transaction id 32",
+        "unexpected response: found transaction id 32",
     ),
     "wrong function": (
         lambda t, u, pdu: frame(t, u, b"\x04" + pdu[1:]),
-        "wrong answer: found unit 1, 4 bytes 04",
+        "unexpected response: found unit 1, 4 bytes 04",
     ),
-    "too short": (lambda t, u, pdu: frame(t, u, pdu[:-2]), "wrong answer: found unit 1, 2 bytes"),
-    "too long": (lambda t, u, pdu: frame(t, u, pdu + b"\0\0"), "wrong answer: found unit 1, 6 bytes"),
+    "too short": (lambda t, u, pdu: frame(t, u, pdu[:-2]), "unexpected response: found unit 1, 2 bytes"),
+    "too long": (lambda t, u, pdu: frame(t, u, pdu + b"\0\0"), "unexpected response: found unit 1, 6 bytes"),
     "garbage": (
         lambda t, u, pdu: b"HTTP/1.1 400 Bad Request\r\n\r\n",
-        "found protocol identifier 0x5450, expected 0x0000; the peer does not speak Modbus TCP here",
+        "found protocol identifier 0x5450, expected 0x0000; the peer is not using Modbus TCP on this port",
     ),
-    "silence": (lambda t, u, pdu: b"", "no answer within 500 ms"),
+    "silence": (lambda t, u, pdu: b"", "no response within 500 ms"),
 }
 
 
 @pytest.mark.parametrize("how", list(RUDE))
-def test_a_device_that_answers_wrong_is_bad_with_the_reason_and_good_when_it_answers_right(how: str) -> None:
-    wrong, reason = RUDE[how]
+def test_invalid_responses_turn_device_bad_with_a_reason_until_it_recovers(how: str) -> None:
+    corrupt, reason = RUDE[how]
     plc = Plc()
-    plc.reply = lambda device, request: wrong(request[0], request[1], device.respond(request[1], request[2]))
+    plc.reply = lambda device, request: corrupt(
+        request[0], request[1], device.respond(request[1], request[2])
+    )
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(10)
@@ -222,7 +227,7 @@ def test_a_device_that_answers_wrong_is_bad_with_the_reason_and_good_when_it_ans
     driven(ONE, script, plc=plc)
 
 
-def test_a_connection_reset_in_the_middle_of_an_answer_costs_no_value_where_the_next_one_works() -> None:
+def test_reset_during_response_loses_no_value_if_reconnect_works() -> None:
     plc = Plc()
 
     def cut(device: Plc, request: Request) -> bytes:
@@ -242,25 +247,25 @@ def test_a_connection_reset_in_the_middle_of_an_answer_costs_no_value_where_the_
     driven(ONE, script, plc=plc)
 
 
-def test_answers_in_front_of_garbage_count() -> None:
+def test_responses_before_garbage_are_counted() -> None:
     plc = Plc()
 
-    def answer_and_garbage(device: Plc, request: Request) -> bytes:
+    def respond_with_garbage(device: Plc, request: Request) -> bytes:
         return Plc.answer(device, request) + b"\xff" * 20
 
-    plc.reply = answer_and_garbage
+    plc.reply = respond_with_garbage
 
     async def script(rig: Rig) -> None:
         await asyncio.sleep(0.2)
         counters = rig.driver.session.counters
         assert (counters.answers, counters.garbage) == (1, 1)
-        assert rig.shown.points["d/a"] == LOST  # the link is down now, and says so
+        assert rig.shown.points["d/a"] == LOST  # the link is now reported as down
 
     driven(ONE, script, plc=plc)
 
 
-def test_nothing_is_asked_of_a_session_whose_link_is_gone() -> None:
-    """With scans running and commands waiting, at the very moment of the loss."""
+def test_no_request_is_sent_after_the_link_is_lost() -> None:
+    """Scans are running and commands are queued at the moment of the loss."""
     plc = Plc()
     plc.delay_s = 0.2
     text = ONE.replace("1s, slow", "continuous, slow").replace("type: uint16}", "type: uint16, write: {}}", 1)
@@ -276,7 +281,7 @@ def test_nothing_is_asked_of_a_session_whose_link_is_gone() -> None:
             assert rig.driver.session.capacity() == 1
             assert rig.driver.session.to_send(now_ns()) == []
             reasons = [(result.outcome.value, result.reason) for result in await asyncio.gather(*commands)]
-            assert ("rejected", "the link went down before it was sent") in reasons
+            assert ("rejected", "the link went down before the command was sent") in reasons
             assert len(reasons) == 3
             plc.network.is_listening = True
             await asyncio.sleep(11)
@@ -285,7 +290,7 @@ def test_nothing_is_asked_of_a_session_whose_link_is_gone() -> None:
 
 
 @pytest.mark.parametrize("code", [2, 6], ids=["refused", "busy"])
-def test_an_answer_that_asks_for_more_and_comes_with_the_loss_leaves_nothing_behind(code: int) -> None:
+def test_exception_response_followed_by_link_loss_leaves_no_requests(code: int) -> None:
     plc = Plc()
 
     def refuse_and_garbage(device: Plc, request: Request) -> bytes:
@@ -320,7 +325,7 @@ devices:
 """
 
 
-def test_one_dead_device_costs_the_others_nothing_once_it_is_set_aside() -> None:
+def test_demoted_device_does_not_delay_the_others() -> None:
     plc = Plc(1, 2, 3)
 
     async def script(rig: Rig) -> None:
@@ -330,13 +335,13 @@ def test_one_dead_device_costs_the_others_nothing_once_it_is_set_aside() -> None
         for unit in (1, 3):
             late = [(at - plc.times(unit)[0]) % 1000 for at in plc.times(unit) if at > 15_000]
             assert len([at for at in plc.times(unit) if 15_500 <= at < 65_500]) == 50
-            assert sum(1 for wait in late if wait) <= 4  # only while the dead one is tried: once in 30 s
+            assert sum(1 for wait in late if wait) <= 4  # only while the dead device is retried, once in 30 s
         assert rig.shown.points["d2/v"] == LOST
-        assert rig.shown.points["d2/s"] == LOST  # not the value of minutes ago shown as good
+        assert rig.shown.points["d2/s"] == LOST  # an old value must not stay good
         assert rig.shown.points["d1/v"] == rig.shown.points["d3/v"] == (7, "good")
         device = rig.driver.devices["d2"]
         assert device.state == "demoted"
-        assert device.reason == "no answer within 200 ms"
+        assert device.reason == "no response within 200 ms"
         assert rig.driver.offline_reason("d2") == device.reason
         tries = [at for at in plc.times(2) if at > 12_500]
         gaps = [later - sooner for sooner, later in pairwise(tries)]
@@ -349,7 +354,7 @@ def test_one_dead_device_costs_the_others_nothing_once_it_is_set_aside() -> None
     driven(SEVERAL, script, plc=plc)
 
 
-def test_one_silence_under_many_requests_is_one_failure() -> None:
+def test_timeouts_of_parallel_requests_count_as_one_failure() -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n * 20}', type: uint16}}" for n in range(8))
     text = MAP % (8, tags)
     plc = Plc()
@@ -358,7 +363,7 @@ def test_one_silence_under_many_requests_is_one_failure() -> None:
         await asyncio.sleep(5.5)
         assert plc.under_way_max == 8
         plc.silent = {1}
-        await asyncio.sleep(0.75)  # one round of time-outs
+        await asyncio.sleep(0.75)  # one round of timeouts
         assert rig.driver.devices["d"].state != "demoted"
         plc.silent = set()
         await asyncio.sleep(2)
@@ -370,7 +375,7 @@ def test_one_silence_under_many_requests_is_one_failure() -> None:
     driven(text, script, plc=plc)
 
 
-def test_a_slow_scan_that_failed_is_tried_again_after_retry_and_not_at_its_next_slot() -> None:
+def test_failed_slow_scan_is_retried_before_its_next_slot() -> None:
     plc = Plc(1, 2, 3)
     plc.silent = {2}
 
@@ -384,11 +389,11 @@ def test_a_slow_scan_that_failed_is_tried_again_after_retry_and_not_at_its_next_
     driven(SEVERAL, script, plc=plc)
 
 
-# --- faults of our own --------------------------------------------------------------------------------------
+# --- internal errors ---
 
 
 @pytest.mark.parametrize("where", ["answer", "timer"])
-def test_a_crash_is_started_again_and_everything_is_read_again(where: str) -> None:
+def test_crashed_driver_restarts_and_reads_everything(where: str) -> None:
     async def script(rig: Rig) -> None:
         rig.task.cancel()
         await asyncio.wait([rig.task])
@@ -400,7 +405,8 @@ def test_a_crash_is_started_again_and_everything_is_read_again(where: str) -> No
                 await asyncio.sleep(1)
                 rig.shown.fault = None
             else:
-                rig.driver.scanning.schedule.due = None  # type: ignore[assignment,method-assign]  # a fault of ours
+                # a fault of ours
+                rig.driver.scanning.schedule.due = None  # type: ignore[assignment,method-assign]
             await asyncio.sleep(1)
             crashes = dict(supervisor.crashes)
             assert crashes["link plc"] in {1, 2}
@@ -414,7 +420,7 @@ def test_a_crash_is_started_again_and_everything_is_read_again(where: str) -> No
     driven(ONE, script)
 
 
-def test_a_command_under_way_when_the_driver_crashes_is_answered() -> None:
+def test_pending_commands_get_a_result_when_the_driver_crashes() -> None:
     plc = Plc()
 
     async def script(rig: Rig) -> None:
@@ -433,7 +439,7 @@ def test_a_command_under_way_when_the_driver_crashes_is_answered() -> None:
         driven(ONE.replace("type: uint16}", "type: uint16, write: {}}", 1), script, plc=plc)
 
 
-def test_what_cannot_be_ends_the_group() -> None:
+def test_invariant_error_ends_the_task_group() -> None:
     async def script(rig: Rig) -> None:
         rig.task.cancel()
         await asyncio.wait([rig.task])

@@ -1,4 +1,4 @@
-"""receive.py LIBRARY PORT [silent]: as receive.js, with the servers of `hl7` and `hl7apy`."""
+"""receive.py LIBRARY PORT [silent]: like receive.js, using the servers of `hl7` and `hl7apy`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def with_hl7(port: int, *, is_silent: bool) -> None:
 def with_hl7apy(port: int) -> None:
     from hl7apy.mllp import AbstractErrorHandler, MLLPServer
 
-    class Receiver(AbstractErrorHandler):  # of each type: none has a handler of its own
+    class Receiver(AbstractErrorHandler):  # receives all types, since none has its own handler
         def reply(self) -> str:
             control_id = self.incoming_message.split("\r")[0].split("|")[9]
             print(control_id, flush=True)

@@ -1,4 +1,4 @@
-"""send.py LIBRARY PORT NAME COUNT: as send.js, with the client of `hl7`, or a message that `hl7apy` made."""
+"""send.py LIBRARY PORT NAME COUNT: like send.js, using the `hl7` client or a message built by `hl7apy`."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ def with_hl7apy(port: int, name: str, number: int) -> str:
     message.pid.pid_3, message.pid.pid_5 = "886420133", "DOE^JANE"
     with socket.create_connection(("127.0.0.1", port), timeout=WAIT_S) as link:
         link.sendall(message.to_mllp().encode())
-        answer = b""
-        while not answer.endswith(b"\x1c\r"):
+        ack = b""
+        while not ack.endswith(b"\x1c\r"):
             more = link.recv(65_536)
             if not more:
                 raise ConnectionError
-            answer += more
-    return answer.decode()
+            ack += more
+    return ack.decode()
 
 
 def main(library: str, port: str, name: str, count: str) -> None:
@@ -48,9 +48,9 @@ def main(library: str, port: str, name: str, count: str) -> None:
     for number in range(int(count)):
         while True:
             try:
-                answer = send(int(port), name, number)
-                _, code, control_id = answer[answer.index("MSA|") :].split("\r")[0].split("|")[:3]
-            except (OSError, ValueError):  # no answer, or half of one
+                ack = send(int(port), name, number)
+                _, code, control_id = ack[ack.index("MSA|") :].split("\r")[0].split("|")[:3]
+            except (OSError, ValueError):  # missing or incomplete ACK
                 time.sleep(0.05)
             else:
                 print(control_id.strip("\x1c"), code, flush=True)

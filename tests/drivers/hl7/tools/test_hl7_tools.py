@@ -1,4 +1,4 @@
-"""`gateway probe hl7` and `gateway simulate hl7`, as people use them."""
+"""The commands `gateway probe hl7` and `gateway simulate hl7`."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def refuses(caller: Caller, data: bytes) -> None:
 
 
 async def silent(_caller: Caller, _data: bytes) -> None:
-    """Says nothing."""
+    """Send no acknowledgement."""
 
 
 async def enhanced(caller: Caller, data: bytes) -> None:
@@ -54,77 +54,80 @@ async def enhanced(caller: Caller, data: bytes) -> None:
 
 
 def test_without_a_file_nothing_is_sent(capsys: pytest.CaptureFixture[str]) -> None:
-    code, said, messages = probed(refuses, None, capsys)
-    assert (code, said[-1], messages) == (0, "nothing was sent", [])
+    code, output, messages = probed(refuses, None, capsys)
+    assert (code, output[-1], messages) == (0, "nothing was sent", [])
 
 
-def test_each_message_of_a_file_is_sent_and_its_answer_shown(
+def test_each_message_of_a_file_is_sent_and_its_ack_shown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "orders.hl7"
     file.write_bytes((message(1) + message(2)).replace(b"\r", b"\r\n"))
-    code, said, messages = probed(refuses, file, capsys)
+    code, output, messages = probed(refuses, file, capsys)
     assert code == 1
     assert messages == [message(1), message(2)]
-    assert [line.strip()[:3] for line in said if line[:1] == " "] == ["AE,", "AE,"]
-    assert "ORM^O01 C2" in " ".join(said)
-    assert "DOE" not in " ".join(said)
+    assert [line.strip()[:3] for line in output if line[:1] == " "] == ["AE,", "AE,"]
+    assert "ORM^O01 C2" in " ".join(output)
+    assert "DOE" not in " ".join(output)
     audit = [json.loads(line) for _, line in audit_lines(tmp_path, "")]
-    assert [(one["did"], one["label"]) for one in audit] == [("send", "ORM^O01 C1"), ("send", "ORM^O01 C2")]
+    assert [(record["did"], record["label"]) for record in audit] == [
+        ("send", "ORM^O01 C1"),
+        ("send", "ORM^O01 C2"),
+    ]
 
 
-def test_a_message_without_a_type_is_shown_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_message_without_type_is_labelled(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1).replace(b"ORM^O01", b""))
     assert probed(refuses, file, capsys)[1][1].startswith("(no type) C1, ")
 
 
-def test_both_answers_of_enhanced_mode_are_shown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_both_acks_of_enhanced_mode_are_shown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1, accept="AL", application="AL"))
-    code, said, _ = probed(enhanced, file, capsys)
+    code, output, _ = probed(enhanced, file, capsys)
     assert code == 0
-    assert [line.split()[0] for line in said if line[:1] == " "] == ["CA:", "AA,"]
+    assert [line.split()[0] for line in output if line[:1] == " "] == ["CA:", "AA,"]
 
 
-def test_silence_is_said(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_ack_timeout_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1))
-    code, said, _ = probed(silent, file, capsys)
-    assert (code, said[-1]) == (1, "  no answer: within 0.3 s")
+    code, output, _ = probed(silent, file, capsys)
+    assert (code, output[-1]) == (1, "  no answer: within 0.3 s")
 
 
 def test_a_file_without_a_message(tmp_path: Path) -> None:
     (tmp_path / "x.txt").write_text("hello")
-    nobody = HostPort("127.0.0.1", dead_port())
+    unreachable = HostPort("127.0.0.1", dead_port())
     with pytest.raises(GatewayError, match="found no HL7 message"):
-        asyncio.run(probe_receiver(nobody, tmp_path / "x.txt", None, tls=None, timeout_s=1))
+        asyncio.run(probe_receiver(unreachable, tmp_path / "x.txt", None, tls=None, timeout_s=1))
 
 
 def test_simulated_vital_signs_are_a_valid_message() -> None:
-    made = vital_signs(1, patient="A&B", at=NOON, seconds=12.0)
-    assert not [finding for finding in validate(made).findings if not finding.is_warning]
-    assert made.count(b"\rOBX|") == len(VITAL_SIGNS)
-    assert rb"A\T\B^^^SIMULATOR" in made
-    assert made == vital_signs(1, patient="A&B", at=NOON, seconds=12.0)
+    data = vital_signs(1, patient="A&B", at=NOON, seconds=12.0)
+    assert not [finding for finding in validate(data).findings if not finding.is_warning]
+    assert data.count(b"\rOBX|") == len(VITAL_SIGNS)
+    assert rb"A\T\B^^^SIMULATOR" in data
+    assert data == vital_signs(1, patient="A&B", at=NOON, seconds=12.0)
 
 
 def test_the_monitor_sends_to_the_simulated_receiver(capsys: pytest.CaptureFixture[str]) -> None:
     async def work() -> None:
-        place = HostPort("127.0.0.1", free_port())
+        address = HostPort("127.0.0.1", free_port())
         async with asyncio.TaskGroup() as tasks:
-            receiver = tasks.create_task(receive(place, answer="AA", delay_s=0, for_s=None))
+            receiver = tasks.create_task(receive(address, answer="AA", delay_s=0, for_s=None))
             await asyncio.sleep(0.2)
-            await send_vital_signs(place, patient="SIM-1", every_s=0.05, for_s=0.5)
+            await send_vital_signs(address, patient="SIM-1", every_s=0.05, for_s=0.5)
             receiver.cancel()
 
     asyncio.run(work())
-    said = capsys.readouterr().out
-    assert "SIM1: accepted" in said
-    assert "ORU^R01 SIM1" in said
+    output = capsys.readouterr().out
+    assert "SIM1: accepted" in output
+    assert "ORU^R01 SIM1" in output
 
 
-def test_a_character_set_of_the_connection_is_written_into_messages() -> None:
+def test_configured_character_set_is_added_to_messages() -> None:
     async def work() -> list[bytes]:
         intake, port = Intake(), free_port()
         source = Hl7Receiver(
@@ -136,8 +139,8 @@ def test_a_character_set_of_the_connection_is_written_into_messages() -> None:
         await asyncio.sleep(0.1)
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         named = message(2).replace(b"|P|2.5|||", b"|P|2.5||||||UNICODE UTF-8")
-        for one in (message(1), named):
-            writer.write(b"\x0b" + one + b"\x1c\r")
+        for data in (message(1), named):
+            writer.write(b"\x0b" + data + b"\x1c\r")
             assert b"MSA|AA" in await reader.readuntil(b"\x1c\r")
         writer.close()
         running.cancel()

@@ -1,4 +1,4 @@
-"""Names of fields agree with those of a reader that was made from the standard's own tables."""
+"""Field names match those of hl7apy, which is generated from the standard's tables."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ pytestmark = pytest.mark.interop
 
 
 def words(text: str) -> set[str]:
-    """`MOTHER_S_IDENTIFIER` is `Mother's identifier`."""
+    """Return normalised words, so that `MOTHER_S_IDENTIFIER` matches `Mother's identifier`."""
     return set(re.findall(r"[A-Z0-9]{2,}", text.upper().replace("'S", "")))
 
 
-def test_fields_are_called_as_in_the_standard() -> None:
+def test_field_names_match_the_standard() -> None:
     require("hl7apy")
     from hl7apy.v2_5_1.fields import FIELDS as THEIRS
 
     others = {
-        f"{segment}-{number}": (name, theirs)
+        f"{segment}-{number}": (name, reference)
         for segment, names in FIELDS.items()
         for number, name in enumerate(names, 1)
-        if (theirs := THEIRS[f"{segment}_{number}"][3])
-        and len(words(name) & words(theirs)) < min(len(words(name)), len(words(theirs))) / 2
+        if (reference := THEIRS[f"{segment}_{number}"][3])
+        and len(words(name) & words(reference)) < min(len(words(name)), len(words(reference))) / 2
     }
     assert others == {}
     assert SEGMENTS.keys() >= {"MSH", "PID", "OBX"}

@@ -1,4 +1,4 @@
-"""Frames out of a byte stream: captures whole, octet by octet and glued, and what is no frame."""
+"""Framing of a byte stream: captures in any segmentation, and invalid frames."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ FRAMES = [frame for _, frame in captured_frames()]
 @pytest.mark.parametrize("size", [1, 2, 3, 5, 7, 64, 1 << 20])
 def test_frames_come_out_of_any_segmentation(size: int) -> None:
     stream = b"".join(FRAMES)
-    framer, found = apci.Framer(), []
+    framer, received = apci.Framer(), []
     for start in range(0, len(stream), size):
-        framer.feed(stream[start : start + size], found)
-    assert found == FRAMES
+        framer.feed(stream[start : start + size], received)
+    assert received == FRAMES
 
 
 @pytest.mark.parametrize("function", Function)
@@ -29,7 +29,7 @@ def test_every_function(function: Function) -> None:
 
 
 @given(st.integers(0, 32767), st.integers(0, 32767), st.binary(min_size=1, max_size=249))
-def test_numbers_and_data_there_and_back(send: int, receive: int, asdu: bytes) -> None:
+def test_sequence_numbers_and_data_round_trip(send: int, receive: int, asdu: bytes) -> None:
     assert apci.decode(apci.i_frame(send, receive, asdu)) == apci.Frame(send, receive, None, asdu)
     assert apci.decode(apci.s_frame(receive)) == apci.Frame(receive=receive)
 
@@ -42,7 +42,7 @@ def test_numbers_and_data_there_and_back(send: int, receive: int, asdu: bytes) -
         ("6803436a", "found length 3, expected 4 at least"),
     ],
 )
-def test_what_is_no_frame_is_the_peers_fault(octets: str, fault: str) -> None:
+def test_invalid_frame_raises_remote_protocol_error(octets: str, fault: str) -> None:
     frames: list[bytes] = []
     with pytest.raises(RemoteProtocolError, match=fault):
         apci.Framer().feed(bytes.fromhex("680443000000" + octets), frames)
@@ -57,12 +57,12 @@ def test_what_is_no_frame_is_the_peers_fault(octets: str, fault: str) -> None:
         ("6804ff000000", "found control octet 0xff"),
     ],
 )
-def test_control_fields_that_mean_nothing(octets: str, fault: str) -> None:
+def test_invalid_control_fields_are_rejected(octets: str, fault: str) -> None:
     with pytest.raises(RemoteProtocolError, match=fault):
         apci.decode(bytes.fromhex(octets))
 
 
-def test_octets_too_many_or_too_few_leave_the_control_field_as_it_is() -> None:
+def test_control_field_is_decoded_despite_wrong_length() -> None:
     assert apci.decode(bytes.fromhex("680400000000")) == apci.Frame(0, 0)
     assert apci.decode(bytes.fromhex("68050100020000")) == apci.Frame(receive=1)
     assert apci.decode(bytes.fromhex("68054300000000")).function is Function.TESTFR_ACT
@@ -70,7 +70,7 @@ def test_octets_too_many_or_too_few_leave_the_control_field_as_it_is() -> None:
 
 @given(st.lists(st.one_of(st.binary(max_size=300), st.sampled_from(FRAMES)), max_size=12))
 @settings(max_examples=500, deadline=None)
-def test_any_octets_cost_their_length_and_leave_less_than_a_frame(chunks: list[bytes]) -> None:
+def test_framer_buffers_less_than_a_frame_for_any_bytes(chunks: list[bytes]) -> None:
     framer, frames = apci.Framer(), []
     try:
         for chunk in chunks:

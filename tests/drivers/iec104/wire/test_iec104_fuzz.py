@@ -1,4 +1,4 @@
-"""Many spoiled frames, quickly: no other error than the peer's, and work that grows with the octets only."""
+"""Corrupted frames raise only RemoteProtocolError, and work grows linearly with the input."""
 
 from __future__ import annotations
 
@@ -26,35 +26,35 @@ CALLS_FOR_AN_OCTET_MAX = (
 
 
 @pytest.mark.long
-def test_fifty_thousand_spoiled_apdus() -> None:
+def test_fifty_thousand_corrupted_apdus() -> None:
     dice = random.Random(104)
     frames = [frame for _, frame in captured_frames()]
     started = apci.u_frame(Function.STARTDT_ACT)
-    refused = taken = 0
+    rejected = accepted = 0
     for number in range(SPOILED):
         octets = bytearray(dice.choice(frames))
         for _ in range(dice.randint(0, 4)):
             octets[dice.randrange(len(octets))] = dice.randrange(256)
         if dice.random() < 0.2:
             octets[6:] = dice.randbytes(dice.randint(0, 60))
-        if dice.random() < 0.5 and len(octets) > 6:  # as the next one that is expected
+        if dice.random() < 0.5 and len(octets) > 6:  # use the expected sequence numbers
             octets[1:6] = bytes((len(octets) - 2, 0, 0, 0, 0))
         session = Session(Role.CONTROLLED, Settings(), CODEC)
         session.connected(0)
         try:
             events = session.receive(started + bytes(octets), 0)
         except RemoteProtocolError:
-            refused += 1
+            rejected += 1
         else:
-            taken += sum(isinstance(event, Received) for event in events)
+            accepted += sum(isinstance(event, Received) for event in events)
         if number % 10 == 0:
             assert describe_frame(bytes(octets), CODEC)
-    assert refused > SPOILED // 5
-    assert taken > SPOILED // 5
+    assert rejected > SPOILED // 5
+    assert accepted > SPOILED // 5
 
 
 def calls_of(session: Session, data: bytes) -> int:
-    """Python and C calls while this is received and answered."""
+    """Count the Python and C calls needed to receive `data` and respond."""
     count = 0
 
     def profile(_frame: FrameType, event: str, _argument: object) -> None:
@@ -75,12 +75,12 @@ def calls_of(session: Session, data: bytes) -> int:
 @pytest.mark.parametrize(
     "kind", ["test frames", "S frames", "smallest ASDUs", "full ASDUs", "pairs of reports"]
 )
-def test_work_grows_with_the_octets_only(kind: str, size: int, *, gathers: bool) -> None:
+def test_work_grows_linearly_with_input(kind: str, size: int, *, gathers: bool) -> None:
     small, full = (
         bytes.fromhex("67 01 06 00 01 00 00 00 00") + bytes(7),
         bytes.fromhex("01ff 0300 0100 000000"),
     )
-    pieces = {
+    make_frame = {
         "test frames": lambda _: apci.u_frame(Function.TESTFR_ACT),
         "S frames": lambda _: apci.s_frame(0),
         "smallest ASDUs": lambda n: apci.i_frame(n % 32_768, 0, small),
@@ -90,6 +90,6 @@ def test_work_grows_with_the_octets_only(kind: str, size: int, *, gathers: bool)
     session = Session(Role.CONTROLLED, Settings(), CODEC, gathers=gathers)
     session.connected(0)
     session.receive(apci.u_frame(Function.STARTDT_ACT), 0)
-    one = len(pieces(0))
-    stream = b"".join(pieces(n) for n in range(size // one))
+    frame_size = len(make_frame(0))
+    stream = b"".join(make_frame(n) for n in range(size // frame_size))
     assert calls_of(session, stream) < CALLS_FOR_AN_OCTET_MAX * len(stream)

@@ -27,16 +27,16 @@ from drivers.iec104.wire.terms import OBJECTS_MAX
 from tests.seeds import seeds
 
 MS: Final = 1_000_000
-EVENTS: Final = 120  # of one run
+EVENTS: Final = 120  # per run
 COMMANDS: Final = 20
 GIVE_UP_NS: Final = 3600 * 1000 * MS
 
 
 class Plant:
-    """A controlled station that keeps events until they are acknowledged, and one that takes them.
+    """A controlled station that retains events until they are acknowledged, and its controlling station.
 
-    The link delivers in order, in pieces of any size, late, and is cut now and then; what is under way at
-    a cut arrives in part or not at all. A held link delivers nothing until t1 ends it.
+    The link delivers in order, delayed and in chunks of any size, and is cut occasionally. Data in flight at
+    a cut arrives partly or not at all. A stalled link delivers nothing until t1 expires.
     """
 
     def __init__(self, seed: int, acknowledgement: Acknowledgement) -> None:
@@ -58,12 +58,12 @@ class Plant:
                 Settings(k=self.random.randint(1, 20), w=self.random.randint(1, 8), t1_s=4, t2_s=1, t3_s=5),
             ),
         }  # fmt: skip
-        self.arrives = dict.fromkeys(Role, 0)  # when the last piece arrives, by sender
+        self.arrives = dict.fromkeys(Role, 0)  # arrival time of the last chunk, by sender
         self.buffer: list[int] = []  # events of the controlled station, oldest first, not acknowledged
-        self.offered = 0  # how many of the buffer's front are with the session
+        self.offered = 0  # number of leading buffer entries passed to the session
         self.made = self.commands_made = 0
         self.taken: list[int] = []  # events as the controlling station got them
-        self.committed = 0  # ASDUs of this connection that are safe
+        self.committed = 0  # ASDUs of this connection that are committed
         self.confirmed: list[int] = []
         self.repeatable: set[int] = set()  # not acknowledged at some cut
         self.commands_taken: list[int] = []
@@ -101,8 +101,8 @@ class Plant:
         self.ends[Role.CONTROLLING].start()
         if self.connections < 12 and self.random.random() < 0.8:
             link = self.link
-            how = self.cut if self.random.random() < 0.7 else self.hold
-            self.later(self.random.randint(1, 3000) * MS, lambda: how() if self.link == link else None)
+            failure = self.cut if self.random.random() < 0.7 else self.hold
+            self.later(self.random.randint(1, 3000) * MS, lambda: failure() if self.link == link else None)
         self.pump()
 
     def cut(self) -> None:
@@ -114,7 +114,7 @@ class Plant:
     def hold(self) -> None:
         self.held = True
 
-    # --- what the stations do ------------------------------------------------------------------------------
+    # --- station behaviour ---
 
     def produce(self) -> None:
         count = min(self.random.randint(1, 10), EVENTS - self.made)
@@ -138,7 +138,7 @@ class Plant:
             self.later(self.random.randint(1, 1000) * MS, self.command)
 
     def pump(self) -> None:
-        """Everything that can go out does, and timers are set."""
+        """Send everything that can be sent, and set the timers."""
         if not self.link:
             return
         server = self.ends[Role.CONTROLLED]
@@ -171,17 +171,17 @@ class Plant:
     def carry(self, role: Role, stream: bytes) -> None:
         while stream and not self.held:
             size = self.random.choice((1, 5, 40, 400))
-            piece, stream = stream[:size], stream[size:]
+            chunk, stream = stream[:size], stream[size:]
             at = max(self.arrives[role], self.now + self.random.randint(0, 200) * MS)
             self.arrives[role] = at
             link = self.link
-            self.later(at - self.now, lambda p=piece, n=link: self.arrive(role, p, n))
+            self.later(at - self.now, lambda p=chunk, n=link: self.arrive(role, p, n))
 
-    def arrive(self, sender: Role, piece: bytes, link: int) -> None:
+    def arrive(self, sender: Role, chunk: bytes, link: int) -> None:
         if self.link != link or self.held:
             return
         other = Role.CONTROLLED if sender is Role.CONTROLLING else Role.CONTROLLING
-        self.note(other, self.ends[other].receive(piece, self.now))
+        self.note(other, self.ends[other].receive(chunk, self.now))
         self.pump()
 
     def commit(self, number: int, link: int) -> None:
@@ -190,7 +190,7 @@ class Plant:
             self.note(Role.CONTROLLING, self.ends[Role.CONTROLLING].acknowledge(self.committed, self.now))
             self.pump()
 
-    # --- what they hear ------------------------------------------------------------------------------------
+    # --- session events ---
 
     def note(self, role: Role, events: list[Event]) -> None:
         for event in events:
@@ -210,9 +210,9 @@ class Plant:
                 self.offered -= len(token)
                 self.confirmed += token
         elif isinstance(event, Lost):
-            sent = [one for token in event.unconfirmed for one in token]
+            sent = [number for token in event.unconfirmed for number in token]
             self.repeatable.update(sent)
-            unsent = [one for token in event.unsent for one in token]
+            unsent = [number for token in event.unsent for number in token]
             assert self.buffer[: self.offered] == sent + unsent
             self.offered = 0
 
@@ -248,21 +248,21 @@ def test_every_event_arrives_in_order_and_repeats_only_what_was_unacknowledged(
     for seed in range(block * 20, block * 20 + 20):
         plant = Plant(seed, acknowledgement)
         plant.run()
-        where = f"seed {seed} {acknowledgement.value}"
-        assert plant.confirmed == list(range(EVENTS)), where
+        label = f"seed {seed} {acknowledgement.value}"
+        assert plant.confirmed == list(range(EVENTS)), label
         firsts = list(dict.fromkeys(plant.taken))
-        assert firsts == list(range(EVENTS)), where
-        again = [n for n in firsts if plant.taken.count(n) > 1]
-        assert set(again) <= plant.repeatable, where
-        assert len(plant.commands_taken) == len(set(plant.commands_taken)), where
-        assert plant.commands_taken == sorted(plant.commands_taken), where
-        assert set(plant.commands_confirmed) <= set(plant.commands_taken), where
+        assert firsts == list(range(EVENTS)), label
+        repeated = [n for n in firsts if plant.taken.count(n) > 1]
+        assert set(repeated) <= plant.repeatable, label
+        assert len(plant.commands_taken) == len(set(plant.commands_taken)), label
+        assert plant.commands_taken == sorted(plant.commands_taken), label
+        assert set(plant.commands_confirmed) <= set(plant.commands_taken), label
         missing = set(range(COMMANDS)) - set(plant.commands_taken)
         under_way = set(range(COMMANDS)) - set(plant.commands_confirmed)
-        assert missing <= under_way, where
+        assert missing <= under_way, label
         cuts += plant.connections - 1
         timeouts += plant.timeouts
-        repeats += len(again)
+        repeats += len(repeated)
     assert cuts > 20
     assert timeouts > 2
     assert repeats > 0

@@ -1,4 +1,4 @@
-"""Reports that come frame after frame and are read in one go: only the number of events differs."""
+"""Merging consecutive report frames changes only the number of events."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ ADDRESS = st.sampled_from([1, 2, 7, 0xFFF0])
 
 
 class Sent(NamedTuple):
-    """One frame of the station, and what is wrong with it."""
+    """A frame from the station, with optional defects."""
 
     kind: str  # float, timed, row (SQ = 1), command, raw, S, STOPDT con
     count: int
     address: int
-    skips: int = 0  # numbers that are left out before it
+    skips: int = 0  # sequence numbers skipped before this frame
     receive: int = 0  # N(R); nothing was sent, so that anything but 0 is wrong
-    cut: int = 0  # octets that its ASDU lacks
+    cut: int = 0  # octets removed from the end of the ASDU
 
 
 FRAMES = st.builds(
@@ -70,7 +70,7 @@ def stream_of(frames: list[Sent], codec: Codec, first: int) -> bytes:
 def heard(
     data: list[bytes], codec: Codec, first: int, *, gathers: bool
 ) -> tuple[list[object], object, list[bytes]]:
-    """The objects in order; the error, state and counts; what is sent then."""
+    """Feed `data` to a session; return the objects, the error with state and counts, and the frames sent."""
     settings = Settings(acknowledgement=Acknowledgement.ON_RECEIPT)
     session = Session(Role.CONTROLLING, settings, codec, gathers=gathers)
     session.connected(0)
@@ -82,11 +82,11 @@ def heard(
     session.to_send(0)
     objects: list[object] = []
     error, events = "", []
-    for piece in data:
+    for chunk in data:
         try:
-            events += session.receive(piece, 1)
-        except RemoteProtocolError as fault:
-            error = str(fault)
+            events += session.receive(chunk, 1)
+        except RemoteProtocolError as raised:
+            error = str(raised)
             break
     state, counters = session.state, session.counters
     sent = session.to_send(1)
@@ -105,11 +105,11 @@ def heard(
 @example([Sent("float", 1, 1)] * 9 + [Sent("float", 1, 1, cut=4)] * 2, SIZES[0], 0, 0)
 @example([Sent("float", 1, 1)] * 5 + [Sent("float", 1, 1, skips=1)] + [Sent("float", 1, 1)], SIZES[0], 0, 0)
 @example([Sent("float", 1, 1)] * 3 + [Sent("float", 1, 1, receive=3)], SIZES[0], 0, 1)
-def test_what_is_read_in_one_go_is_the_same(frames: list[Sent], sizes: Sizes, first: int, cut: int) -> None:
+def test_merged_reports_give_the_same_objects(frames: list[Sent], sizes: Sizes, first: int, cut: int) -> None:
     codec = Codec(sizes)
     stream = stream_of(frames, codec, first)
-    pieces = [stream[:cut], stream[cut:]]
-    assert heard(pieces, codec, first, gathers=True) == heard(pieces, codec, first, gathers=False)
+    chunks = [stream[:cut], stream[cut:]]
+    assert heard(chunks, codec, first, gathers=True) == heard(chunks, codec, first, gathers=False)
 
 
 def test_reports_of_one_kind_are_one_event() -> None:
@@ -121,12 +121,12 @@ def test_reports_of_one_kind_are_one_event() -> None:
     session.to_send(0)
     session.receive(apci.u_frame(Function.STARTDT_CON), 0)
     events = session.receive(stream_of(kinds, codec, 0), 0)
-    found = [(event.number, len(event.asdu.addresses)) for event in events if isinstance(event, Received)]
-    assert found == [(12, 12), (14, 2), (15, 1), (16, 1)]  # each command is one of its own
+    summary = [(event.number, len(event.asdu.addresses)) for event in events if isinstance(event, Received)]
+    assert summary == [(12, 12), (14, 2), (15, 1), (16, 1)]  # commands are not merged
     assert session.state is State.STARTED
 
 
-def test_numbers_may_begin_anew_in_the_middle() -> None:
+def test_sequence_numbers_may_wrap_within_a_merged_run() -> None:
     session = Session(Role.CONTROLLING, gathers=True)
     session.connected(0)
     session.start()

@@ -1,4 +1,4 @@
-"""Sessions of both stations: states, windows, times, and when to drop the link."""
+"""Sessions of both roles: states, windows, timers, and when to drop the link."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def u(function: Function) -> bytes:
 
 
 def went_out(session: Session, now_ns: int = 0) -> list[str]:
-    """Frames to send, in words without their objects."""
+    """Return descriptions of the frames to send, without their objects."""
     return [describe_frame(frame, CODEC).partition(":")[0] for frame in session.to_send(now_ns)]
 
 
@@ -58,7 +58,7 @@ def made(role: Role, **settings: object) -> Session:
 
 
 def controlling(**settings: object) -> Session:
-    """Started, at 0."""
+    """Return a controlling session that was started at time 0."""
     session = made(Role.CONTROLLING, **settings)
     session.start()
     assert went_out(session) == ["STARTDT act"]
@@ -67,7 +67,7 @@ def controlling(**settings: object) -> Session:
 
 
 def controlled(**settings: object) -> Session:
-    """Started, at 0."""
+    """Return a controlled session that was started at time 0."""
     session = made(Role.CONTROLLED, **settings)
     assert session.receive(u(F.STARTDT_ACT), 0) == [Started()]
     assert went_out(session) == ["STARTDT con"]
@@ -87,7 +87,7 @@ def test_the_controlled_station_sends_nothing_before_startdt() -> None:
     assert went_out(session) == []
     session.receive(u(F.STARTDT_ACT), 0)
     assert went_out(session) == ["STARTDT con", "I 0, acknowledges 0"]
-    assert session.receive(u(F.STARTDT_ACT), 1) == []  # asked again: confirmed again
+    assert session.receive(u(F.STARTDT_ACT), 1) == []  # a repeated request is confirmed again
     assert went_out(session) == ["STARTDT con"]
 
 
@@ -102,13 +102,13 @@ def test_the_controlling_station_may_not_send_before_startdt_is_confirmed() -> N
         session.start()
 
 
-def test_only_the_controlling_station_asks() -> None:
+def test_only_the_controlling_station_starts_and_stops() -> None:
     session = made(Role.CONTROLLED)
     for verb in (session.start, session.stop):
         with pytest.raises(LocalProtocolError, match="only the controlling station"):
             verb()
     for function in (F.STARTDT_ACT, F.STOPDT_ACT):
-        with pytest.raises(RemoteProtocolError, match=f"{function.name} of the controlled station"):
+        with pytest.raises(RemoteProtocolError, match=f"{function.name} from the controlled station"):
             controlling().receive(u(function), 0)
 
 
@@ -125,34 +125,34 @@ def test_stopdt_of_a_quiet_connection() -> None:
     session.start()
     assert went_out(session) == ["STARTDT act"]
     session.receive(u(F.STARTDT_CON), 3)
-    assert numbers(session.receive(i(1, 0), 3)) == [2]  # numbers go on: the connection is the same
+    assert numbers(session.receive(i(1, 0), 3)) == [2]  # same connection, so numbering continues
 
 
 def test_stopdt_while_both_directions_are_unconfirmed() -> None:
-    ours, theirs = controlling(), controlled()
-    ours.send(value(1), token="command")
-    theirs.send(value(2), token="event")
-    to_theirs, to_ours = ours.to_send(1), theirs.to_send(1)
-    ours.stop()
-    assert ours.state is State.PENDING_UNCONFIRMED_STOPPED
-    to_theirs += ours.to_send(1)
-    events = theirs.receive(b"".join(to_theirs), 2)
+    master, station = controlling(), controlled()
+    master.send(value(1), token="command")
+    station.send(value(2), token="event")
+    to_theirs, to_ours = master.to_send(1), station.to_send(1)
+    master.stop()
+    assert master.state is State.PENDING_UNCONFIRMED_STOPPED
+    to_theirs += master.to_send(1)
+    events = station.receive(b"".join(to_theirs), 2)
     assert Stopping() in events
-    assert theirs.state is State.UNCONFIRMED_STOPPED  # its event is not acknowledged yet
-    theirs.send(value(3), token="later")
-    to_ours += theirs.to_send(2)
+    assert station.state is State.UNCONFIRMED_STOPPED  # its event is not acknowledged yet
+    station.send(value(3), token="later")
+    to_ours += station.to_send(2)
     assert [describe_frame(f, CODEC).partition(":")[0] for f in to_ours] == [
         "I 0, acknowledges 0", "S, acknowledges 1",
     ]  # fmt: skip
-    assert ours.receive(b"".join(to_ours), 3)[1:] == [Confirmed(["command"])]
-    assert ours.state is State.PENDING_STOPPED
-    assert went_out(ours, 3) == ["S, acknowledges 1"]
-    assert theirs.receive(apci.s_frame(1), 4) == [Confirmed(["event"]), Stopped()]
-    assert went_out(theirs, 4) == ["STOPDT con"]
-    assert ours.receive(u(F.STOPDT_CON), 5) == [Stopped()]
-    ours.start()
-    theirs.receive(b"".join(ours.to_send(6)), 6)
-    assert went_out(theirs, 6) == ["STARTDT con", "I 1, acknowledges 1"]  # what waited
+    assert master.receive(b"".join(to_ours), 3)[1:] == [Confirmed(["command"])]
+    assert master.state is State.PENDING_STOPPED
+    assert went_out(master, 3) == ["S, acknowledges 1"]
+    assert station.receive(apci.s_frame(1), 4) == [Confirmed(["event"]), Stopped()]
+    assert went_out(station, 4) == ["STOPDT con"]
+    assert master.receive(u(F.STOPDT_CON), 5) == [Stopped()]
+    master.start()
+    station.receive(b"".join(master.to_send(6)), 6)
+    assert went_out(station, 6) == ["STARTDT con", "I 1, acknowledges 1"]  # the queued ASDU
 
 
 def test_a_peer_that_confirms_stopdt_before_our_command() -> None:
@@ -184,7 +184,7 @@ def test_stopdt_of_a_stopped_connection_is_confirmed() -> None:
 
 
 @pytest.mark.parametrize("octets", [i(0, 0), apci.s_frame(0)], ids=["I", "S"])
-def test_data_where_there_is_none_ends_the_connection(octets: bytes) -> None:
+def test_data_while_stopped_ends_the_connection(octets: bytes) -> None:
     for session in (made(Role.CONTROLLED), made(Role.CONTROLLING)):
         with pytest.raises(RemoteProtocolError, match="frame with data transfer"):
             session.receive(octets, 1)
@@ -194,7 +194,7 @@ def test_data_where_there_is_none_ends_the_connection(octets: bytes) -> None:
         assert session.counters.violations == 1
 
 
-def test_data_that_overtakes_the_confirmation_of_startdt_is_taken() -> None:
+def test_data_before_startdt_confirmation_is_accepted() -> None:
     session = made(Role.CONTROLLING, w=1)
     session.start()
     assert went_out(session) == ["STARTDT act"]
@@ -204,7 +204,7 @@ def test_data_that_overtakes_the_confirmation_of_startdt_is_taken() -> None:
     assert went_out(session) == ["S, acknowledges 1"]
 
 
-def test_a_controlled_station_that_stops_takes_s_frames_only() -> None:
+def test_stopping_controlled_station_accepts_only_s_frames() -> None:
     session = controlled()
     session.send(value(1), token="a")
     session.to_send(0)
@@ -235,20 +235,20 @@ def test_an_acknowledgement_after_w() -> None:
     session.receive(i(2, 0), 1)
     assert went_out(session) == ["S, acknowledges 3"]
     session.receive(b"".join(i(n, 0) for n in range(3, 10)), 1)
-    assert went_out(session) == ["S, acknowledges 10"]  # one for all that came in one segment
+    assert went_out(session) == ["S, acknowledges 10"]  # one acknowledgement for the whole segment
     session.receive(i(10, 0), 1)
     session.send(value(1), token="a")
-    assert went_out(session) == ["I 0, acknowledges 11"]  # rides on data
+    assert went_out(session) == ["I 0, acknowledges 11"]  # piggybacked on data
 
 
-def test_capacity_and_what_is_taken_back() -> None:
+def test_capacity_and_withdraw() -> None:
     session = controlled(k=1, queue_max=2)
     session.send(value(0), token=0)
     session.to_send(0)
     session.send(value(1), token=1)
     session.send(value(2), token=2)
     assert session.capacity() == 0
-    with pytest.raises(LocalProtocolError, match="2 ASDUs wait already"):
+    with pytest.raises(LocalProtocolError, match=r"the queue is full \(2 ASDUs\)"):
         session.send(value(3), token=3)
     assert session.withdraw() == [1, 2]
     session.send(value(4), token=4)
@@ -259,19 +259,19 @@ def test_capacity_and_what_is_taken_back() -> None:
 
 
 @pytest.mark.parametrize("receive", [3, 32767])
-def test_an_acknowledgement_of_what_was_never_sent_ends_the_connection(receive: int) -> None:
+def test_acknowledgement_of_unsent_frame_ends_the_connection(receive: int) -> None:
     session = controlled()
     for n in range(2):
         session.send(value(n), token=n)
     session.to_send(0)
     with pytest.raises(RemoteProtocolError, match=rf"N\(R\): found {receive}, expected 0 to 2"):
         session.receive(apci.s_frame(receive), 1)
-    again = controlled()
+    second = controlled()
     for n in range(2):
-        again.send(value(n), token=n)
-    again.to_send(0)
+        second.send(value(n), token=n)
+    second.to_send(0)
     with pytest.raises(RemoteProtocolError, match=r"expected 1 to 2"):
-        again.receive(apci.s_frame(1) + apci.s_frame(0), 1)
+        second.receive(apci.s_frame(1) + apci.s_frame(0), 1)
 
 
 @pytest.mark.parametrize("send", [0, 2, 32767])
@@ -322,13 +322,13 @@ def test_nothing_is_acknowledged_before_the_owner_says_so() -> None:
     assert went_out(session) == []  # below w
     session.acknowledge(3, 2)
     assert went_out(session) == ["S, acknowledges 3"]
-    session.acknowledge(2, 2)  # later news of an older one
+    session.acknowledge(2, 2)  # a late acknowledgement of an older frame
     assert went_out(session) == []
     with pytest.raises(LocalProtocolError, match="found 6, expected 5 at most"):
         session.acknowledge(6, 2)
 
 
-def test_an_owner_that_is_late_is_told_once() -> None:
+def test_late_owner_is_notified_once() -> None:
     session = controlling(t2_s=10, t3_s=200, acknowledgement=BY_OWNER)
     session.receive(i(0, 0), 1 * S)
     session.receive(i(1, 0), 5 * S)
@@ -337,7 +337,7 @@ def test_an_owner_that_is_late_is_told_once() -> None:
     assert session.deadline_ns() == 201 * S + 4 * S
     assert session.on_deadline(12 * S) == []
     session.acknowledge(1, 13 * S)
-    assert went_out(session) == ["S, acknowledges 1"]  # late: at once
+    assert went_out(session) == ["S, acknowledges 1"]  # overdue, so sent immediately
     assert session.deadline_ns() == 15 * S
     assert session.on_deadline(15 * S) == [AcknowledgementDue(2, 10 * S)]
     session.stop()
@@ -359,17 +359,17 @@ def test_a_peer_without_a_window_is_stopped_before_numbers_repeat() -> None:
     session = controlling(acknowledgement=BY_OWNER)
     for n in range(32_767):
         session.receive(i(n, 0), n)
-    with pytest.raises(RemoteProtocolError, match="32767 are not acknowledged"):
+    with pytest.raises(RemoteProtocolError, match="32767 frames are already unacknowledged"):
         session.receive(i(32_767, 0), 32_767)
 
 
-# --- times -------------------------------------------------------------------------------------------------
+# --- timers ---
 
 
 def test_t1_of_startdt() -> None:
     session = made(Role.CONTROLLING, t1_s=15)
     session.start()
-    assert session.deadline_ns() == 20 * S  # t3: nothing went out yet
+    assert session.deadline_ns() == 20 * S  # t3, since nothing has been sent yet
     session.to_send(2 * S)
     assert session.deadline_ns() == 17 * S
     assert session.on_deadline(17 * S - 1) == []
@@ -412,7 +412,7 @@ def test_t2_acknowledges_without_data() -> None:
     assert session.deadline_ns() == 29 * S
 
 
-def test_t3_tests_a_silent_connection_and_t1_ends_it() -> None:
+def test_t3_tests_an_idle_connection_and_t1_ends_it() -> None:
     for session in (made(Role.CONTROLLED), made(Role.CONTROLLING), controlling()):
         more = ["S, acknowledges 0"] if session.state is State.STARTED else []
         assert session.deadline_ns() == 20 * S
@@ -426,16 +426,16 @@ def test_t3_tests_a_silent_connection_and_t1_ends_it() -> None:
         assert session.on_deadline(57 * S) == [NoResponse("TESTFR con", 15 * S)]
 
 
-def test_any_frame_puts_off_the_test() -> None:
+def test_any_frame_restarts_t3() -> None:
     session = controlling()
     session.receive(u(F.TESTFR_ACT), 19 * S)
     assert went_out(session, 19 * S) == ["TESTFR con"]
     assert session.deadline_ns() == 39 * S
-    assert session.receive(u(F.TESTFR_CON), 20 * S) == []  # nobody asked
+    assert session.receive(u(F.TESTFR_CON), 20 * S) == []  # unsolicited
     assert session.counters.unasked == 1
 
 
-def test_a_flood_of_test_frames_is_answered_once_for_each_segment() -> None:
+def test_flood_of_test_frames_is_confirmed_once_per_segment() -> None:
     session = made(Role.CONTROLLED)
     session.receive(u(F.TESTFR_ACT) * 10_000, 0)
     assert went_out(session) == ["TESTFR con"]
@@ -458,7 +458,7 @@ def test_settings_are_checked(wrong: dict[str, float], fault: str) -> None:
 # --- the end of a link -------------------------------------------------------------------------------------
 
 
-def test_what_stood_in_front_of_garbage_is_not_lost() -> None:
+def test_frames_before_garbage_are_not_lost() -> None:
     session = controlling()
     session.send(value(1), token="a")
     session.to_send(0)
@@ -471,15 +471,15 @@ def test_what_stood_in_front_of_garbage_is_not_lost() -> None:
 
 
 @pytest.mark.parametrize("gathers", [True, False])
-def test_a_malformed_asdu_costs_itself_alone(gathers: bool) -> None:
+def test_malformed_asdu_does_not_affect_others(gathers: bool) -> None:
     session = Session(Role.CONTROLLING, gathers=gathers)
     session.connected(0)
     session.start()
     session.receive(u(F.STARTDT_CON), 0)
     empty = bytes.fromhex("010103000100")
     frames = i(0, 0) + apci.i_frame(1, 0, empty) + apci.i_frame(2, 0, b"") + i(3, 0)
-    events = [one for one in session.receive(frames, 1) if isinstance(one, Received)]
-    assert [(one.number, one.fault, one.octets) for one in events] == [
+    events = [event for event in session.receive(frames, 1) if isinstance(event, Received)]
+    assert [(event.number, event.fault, event.octets) for event in events] == [
         (1, "", b""),
         (2, "M_SP_NA_1: found 0 octets of objects, expected 4 for 1 of them", empty),
         (3, "ASDU: found 0 octets, expected 6 at least", b""),
@@ -489,7 +489,7 @@ def test_a_malformed_asdu_costs_itself_alone(gathers: bool) -> None:
     assert session.counters.not_understood == 2
 
 
-def test_a_u_frame_that_means_nothing_is_told_and_ignored() -> None:
+def test_invalid_u_frame_is_reported_and_ignored() -> None:
     session = controlling()
     octets = bytes.fromhex("680447000000")
     ignored, received = session.receive(octets + i(0, 0), 1)
@@ -498,7 +498,7 @@ def test_a_u_frame_that_means_nothing_is_told_and_ignored() -> None:
     assert isinstance(received, Received)
 
 
-def test_connected_twice_is_our_fault() -> None:
+def test_connecting_twice_raises_local_protocol_error() -> None:
     with pytest.raises(LocalProtocolError, match="found the session stopped, expected disconnected"):
         made(Role.CONTROLLED).connected(1)
 
@@ -533,7 +533,7 @@ def test_a_captured_connection_from_its_beginning(size: int) -> None:
     session = made(Role.CONTROLLING)
     session.start()
     session.to_send(0)
-    session._outgoing.next = 7  # what the captured client sent: so that its acknowledgements fit
+    session._outgoing.next = 7  # frames that the captured client had sent, so that the acknowledgements match
     session._outgoing.in_flight.extend((n, 0) for n in range(7))
     events = []
     stream = b"".join(s.payload for s in segments("iec104-dissect") if not s.to_controlled)
@@ -547,7 +547,7 @@ def test_a_captured_connection_from_its_beginning(size: int) -> None:
     assert types == [70, 100, 1, 3, 100, 46, 70, 45, 45, 30, 45, 103]
 
 
-# --- anything at all ---------------------------------------------------------------------------------------
+# --- arbitrary input ---
 
 _FRAMES = [frame for _, frame in captured_frames()]
 _CHUNKS = st.one_of(
@@ -561,7 +561,7 @@ _CHUNKS = st.one_of(
 
 @given(st.sampled_from(Role), st.sampled_from(Acknowledgement), st.lists(_CHUNKS, max_size=30), st.data())
 @settings(max_examples=400, deadline=None)
-def test_any_octets_give_events_or_the_peers_fault(
+def test_any_bytes_give_events_or_remote_protocol_error(
     role: Role, acknowledgement: Acknowledgement, chunks: list[bytes], data: st.DataObject
 ) -> None:
     session = Session(role, Settings(k=3, w=2, queue_max=8, acknowledgement=acknowledgement))
@@ -570,7 +570,7 @@ def test_any_octets_give_events_or_the_peers_fault(
         session.start()
     now, received, given_back, tokens = 0, 0, [], []
 
-    def note(events: list[Event]) -> None:
+    def record(events: list[Event]) -> None:
         nonlocal received
         for event in events:
             if isinstance(event, Received):
@@ -584,18 +584,18 @@ def test_any_octets_give_events_or_the_peers_fault(
     try:
         for chunk in chunks:
             now += data.draw(st.integers(0, 8)) * S
-            note(session.on_deadline(now))
+            record(session.on_deadline(now))
             if session.state is State.STARTED and session.capacity():
                 tokens.append(len(tokens))
                 session.send(value(1), token=tokens[-1])
             out = session.to_send(now)
             assert len(out) <= 3 + 3 + 1 + 1
-            note(session.receive(chunk, now))
-            note(session.acknowledge(received, now))
+            record(session.receive(chunk, now))
+            record(session.acknowledge(received, now))
             deadline_ns = session.deadline_ns()
             assert deadline_ns is None or deadline_ns > now - 60 * S
     except RemoteProtocolError:
         assert session.state is State.BROKEN
-    note(session.lost(now))
+    record(session.lost(now))
     assert given_back == tokens  # every token once, in order
     assert session.state is State.DISCONNECTED

@@ -29,34 +29,34 @@ def test_captured_tags() -> None:
         datetime.datetime(2009, 8, 13, 16, 41, 49, 834_000) - EPOCH
     ) / datetime.timedelta(milliseconds=1)
     assert encode_cp56(tag).hex() == "aac229108d0809"
-    # iec104-diverse packet 9 (C_SC_TA_1): the year octet 6d is 109 in its seven bits, which is no year
-    odd = decode_cp56(bytes.fromhex("080017130d086d"))
-    assert (odd.year, odd.civil_ms()) == (109, None)
-    # iec104-dissect packet 139 (C_CS_NA_1): a summer time flag that is not set, Saturday not used
+    # iec104-diverse packet 9 (C_SC_TA_1): the year octet 6d is 109, which is not a valid year
+    invalid = decode_cp56(bytes.fromhex("080017130d086d"))
+    assert (invalid.year, invalid.civil_ms()) == (109, None)
+    # iec104-dissect packet 139 (C_CS_NA_1): summer time flag not set, day of week (Saturday) not used
     assert decode_cp56(bytes.fromhex("c83239081d0808")).day_of_week == 0
 
 
 @given(st.binary(min_size=7, max_size=7))
-def test_any_seven_octets_are_kept(octets: bytes) -> None:
+def test_any_seven_octets_round_trip(octets: bytes) -> None:
     assert encode_cp56(decode_cp56(octets)) == octets
 
 
 @given(st.binary(min_size=3, max_size=3))
-def test_any_three_octets_are_kept(octets: bytes) -> None:
+def test_any_three_octets_round_trip(octets: bytes) -> None:
     assert encode_cp24(decode_cp24(octets)) == octets
 
 
 @given(
     st.datetimes(datetime.datetime(2000, 1, 1), datetime.datetime(2099, 12, 31, 23, 59, 59)), st.booleans()
 )
-def test_civil_time_there_and_back(when: datetime.datetime, flag: bool) -> None:
+def test_civil_time_round_trips(when: datetime.datetime, flag: bool) -> None:
     civil_ms = (when - EPOCH) // datetime.timedelta(milliseconds=1)
     tag = cp56_of_civil_ms(civil_ms, invalid=flag, substituted=not flag, summer=flag)
-    again = decode_cp56(encode_cp56(tag))
-    assert again == tag
-    assert again.civil_ms() == civil_ms
-    assert again.day_of_week == when.isoweekday()
-    assert (again.invalid, again.substituted, again.summer) == (flag, not flag, flag)
+    decoded = decode_cp56(encode_cp56(tag))
+    assert decoded == tag
+    assert decoded.civil_ms() == civil_ms
+    assert decoded.day_of_week == when.isoweekday()
+    assert (decoded.invalid, decoded.substituted, decoded.summer) == (flag, not flag, flag)
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_civil_time_there_and_back(when: datetime.datetime, flag: bool) -> None:
         Cp56Time2a(0, 0, 0, 1, 1, 100),
     ],
 )  # fmt: skip
-def test_what_is_no_date_has_no_civil_time(tag: Cp56Time2a) -> None:
+def test_invalid_date_has_no_civil_time(tag: Cp56Time2a) -> None:
     assert tag.civil_ms() is None
 
 
