@@ -1,8 +1,7 @@
-"""Whether what clients saw could have happened one after the other (linearizability), key by key.
+"""Check client histories for linearizability, key by key.
 
-Wing and Gong's search with Lowe's memory of configurations seen ("Testing for Linearizability", 2016): what
-is left to place and the value so far are remembered, so that no two ways to the same configuration are both
-followed.
+This is Wing and Gong's search with Lowe's memoisation ("Testing for Linearizability", 2016): each
+configuration (remaining calls and current value) is explored only once.
 """
 
 from __future__ import annotations
@@ -10,11 +9,11 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
-BUDGET = 200_000  # configurations looked at for one key
+BUDGET = 200_000  # maximum configurations explored per key
 
 
 class Verdict(enum.Enum):
-    """`UNKNOWN`: the budget was not enough; that is no pass."""
+    """Result of a check. `UNKNOWN` means that the budget ran out, and does not count as a pass."""
 
     OK = "ok"
     VIOLATION = "violation"
@@ -28,16 +27,16 @@ class Call:
     client: int
     key: bytes
     began: int
-    ended: int | None = None  # None: nobody knows whether it happened, or when
+    ended: int | None = None  # None if the outcome is unknown
     written: bytes | None = None
-    expected: bytes | None = None  # written only if this was there
+    expected: bytes | None = None  # value required by a conditional write
     is_conditional: bool = False
-    seen: bytes | None = None  # what a read gave
-    is_done: bool = True  # whether the condition held, where the answer said so
+    seen: bytes | None = None  # result of a read
+    is_done: bool = True  # whether the response reported that the condition held
     is_read: bool = False
 
     def apply(self, value: bytes | None) -> tuple[bool, bytes | None]:
-        """(whether its answer fits, the value after it)."""
+        """Return whether the response is consistent with `value`, and the value after the call."""
         if self.is_read:
             return self.seen == value, value
         if not self.is_conditional:
@@ -50,23 +49,23 @@ class Call:
 
 @dataclass
 class History:
-    """What clients did, as they saw it."""
+    """The operations of all clients, as they observed them."""
 
     calls: list[Call] = field(default_factory=list)
 
     def check(self, budget: int = BUDGET) -> dict[bytes, Verdict]:
-        """A verdict for each key."""
+        """Return a verdict for each key."""
         by_key: dict[bytes, list[Call]] = {}
         for call in self.calls:
-            if not (call.is_read and call.ended is None):  # a read that nobody answered says nothing
+            if not (call.is_read and call.ended is None):  # a read without a response constrains nothing
                 by_key.setdefault(call.key, []).append(call)
         return {key: check_key(calls, budget) for key, calls in by_key.items()}
 
 
 def check_key(calls: list[Call], budget: int = BUDGET) -> Verdict:
-    """Search for an order. Calls without an end may come at any later time, or never."""
+    """Search for a valid order. Unfinished calls may take effect at any later time, or never."""
     calls = sorted(calls, key=lambda call: call.began)
-    must = sum(1 << place for place, call in enumerate(calls) if call.ended is not None)
+    must = sum(1 << index for index, call in enumerate(calls) if call.ended is not None)
     start = ((1 << len(calls)) - 1, None)
     seen: set[tuple[int, bytes | None]] = {start}
     stack: list[tuple[int, bytes | None]] = [start]
@@ -77,14 +76,14 @@ def check_key(calls: list[Call], budget: int = BUDGET) -> Verdict:
         if len(seen) > budget:
             return Verdict.UNKNOWN
         first_end = min(
-            call.ended for place, call in enumerate(calls) if left >> place & 1 and call.ended is not None
+            call.ended for index, call in enumerate(calls) if left >> index & 1 and call.ended is not None
         )
-        for place, call in enumerate(calls):
+        for index, call in enumerate(calls):
             if call.began > first_end:
-                break  # something else had ended before it began
-            if left >> place & 1:
+                break  # another call ended before this one began
+            if left >> index & 1:
                 fits, after = call.apply(value)
-                following = (left & ~(1 << place), after)
+                following = (left & ~(1 << index), after)
                 if fits and following not in seen:
                     seen.add(following)
                     stack.append(following)

@@ -1,6 +1,6 @@
-"""Members that lie: they keep to the protocol inside, and what leaves them is changed, held back or made up.
+"""Byzantine members, which run the real protocol but alter, withhold or forge outgoing messages.
 
-All they can use is what a member has: its own keys, and everything it ever sent or received.
+They can only use what a member has: its own keys and the messages that it has sent or received.
 """
 
 from __future__ import annotations
@@ -44,9 +44,9 @@ REMEMBERED = 200
 
 
 class ToyKeys:
-    """Implements `Keys`: quick, and as good as real ones for those who only call it.
+    """Fast, insecure implementation of `Keys`.
 
-    `made` has every signature's text, by who made it: what a law looks at that does not trust the members.
+    `made` records each signed text by signer, so that invariant checks need not trust the members.
     """
 
     made: dict[int, set[bytes]]
@@ -64,16 +64,16 @@ class ToyKeys:
         self.made.setdefault(self.owner, set()).add(body)
         return self._hash(b"own %d" % self.owner, body)
 
-    def is_signature(self, who: int, body: bytes, signature: bytes) -> bool:
-        return signature == self._hash(b"own %d" % who, body)
+    def is_signature(self, signer: int, body: bytes, signature: bytes) -> bool:
+        return signature == self._hash(b"own %d" % signer, body)
 
     def forge(self, sender: NodeId, to: NodeId, body: bytes) -> bytes:
-        """The best we can do to pass for another one."""
+        """Try to forge another member's authentication code with our own key."""
         return self._hash(self._secret(self.owner, to), bytes((sender, to)), body)
 
     @staticmethod
-    def _secret(one: NodeId, other: NodeId) -> bytes:
-        return b"between %d and %d" % (min(one, other), max(one, other))
+    def _secret(node: NodeId, other: NodeId) -> bytes:
+        return b"between %d and %d" % (min(node, other), max(node, other))
 
     @staticmethod
     def _hash(*parts: bytes) -> bytes:
@@ -81,7 +81,7 @@ class ToyKeys:
 
 
 class Liar:
-    """One of them. Its moods change with each view, so that it does some things for long."""
+    """A Byzantine member. Its behaviour changes only occasionally, so that each kind persists for a while."""
 
     def __init__(
         self, node: NodeId, others: tuple[NodeId, ...], keys: ToyKeys, chance: random.Random
@@ -97,12 +97,12 @@ class Liar:
         self._mood = 0
 
     def hear(self, sender: NodeId, message: Any) -> None:
-        """Anything may be of use later."""
+        """Record some received messages for later replay."""
         if isinstance(message, Sealed) and self.chance.random() < 0.2:
             self._heard = [*self._heard[-REMEMBERED:], (sender, message)]
 
     def speak(self, to: NodeId, message: Sealed) -> Iterator[tuple[NodeId, Sealed]]:
-        """What goes to `to` instead, and as whose."""
+        """Yield the (claimed sender, message) pairs to send to `to` instead of `message`."""
         chance = self.chance
         if chance.random() < 0.01:
             self._mood = chance.randrange(4)
@@ -112,13 +112,13 @@ class Liar:
         if self._heard and chance.random() < 0.05:
             self._note("replays")
             yield chance.choice(self._heard)
-        plain = DECODER.decode(message.body)
-        for lie in self._twist(to, plain) if self._mood else (plain,):
+        decoded = DECODER.decode(message.body)
+        for lie in self._twist(to, decoded) if self._mood else (decoded,):
             yield self.node, self._seal(to, lie)
         if chance.random() < 0.05:
             self._note("forges")
             other = chance.choice([node for node in self.others if node != to])
-            body = ENCODER.encode(self._forged(plain))
+            body = ENCODER.encode(self._forged(decoded))
             yield other, Sealed(body, self.keys.forge(other, to, body))
 
     def _seal(self, to: NodeId, message: Message) -> Sealed:
@@ -129,7 +129,7 @@ class Liar:
         self.told[kind] = self.told.get(kind, 0) + 1
 
     def _forged(self, like: Message) -> Message:
-        """Something that would help if others took it for somebody else's."""
+        """Return a message that would help the liar if it were attributed to another member."""
         if isinstance(like, Prepare | Commit | PrePrepare) and (
             twin := self._twins.get((like.view, like.slot))
         ):
@@ -143,11 +143,12 @@ class Liar:
             opinions = tuple(Opinion(other, self.chance.random() < 0.2) for other in self.others)
             return (signed(msgspec.structs.replace(message, opinions=opinions), self.keys),)
         if isinstance(message, PrePrepare):
-            told = self._equivocate(to, message)
+            proposal = self._equivocate(to, message)
             if self.chance.random() < 0.05:
                 self._note("jumps")
-                return (msgspec.structs.replace(told, slot=told.slot + 1000), told)
-            return (told, Prepare(told.view, told.slot, told.digest))  # as if it were one more backup
+                return (msgspec.structs.replace(proposal, slot=proposal.slot + 1000), proposal)
+            # as if it were one more backup
+            return (proposal, Prepare(proposal.view, proposal.slot, proposal.digest))
         if isinstance(message, Prepare | Commit):
             return (self._vote(to, message),)
         if isinstance(message, ViewChange):
@@ -167,9 +168,9 @@ class Liar:
         return (message,)
 
     def _equivocate(self, to: NodeId, message: PrePrepare) -> PrePrepare:
-        """Another batch for some, which is in order by itself."""
-        place = (message.view, message.slot)
-        if place not in self._twins:
+        """Send a different, well-formed batch to some of the members."""
+        key = (message.view, message.slot)
+        if key not in self._twins:
             batch = decode_batch(message.batch)
             requests = batch.requests[::-1] if len(batch.requests) > 1 else ()
             if self.chance.random() < 0.3:
@@ -180,17 +181,17 @@ class Liar:
             self._asked = [*self._asked[-REMEMBERED:], *batch.requests]
             twin = ENCODER.encode(Batch(batch.time_ms + 1, requests))
             size = self.chance.randrange(1, len(self.others) + 1)
-            some = frozenset(self.chance.sample(self.others, size))
-            self._twins[place] = (digest_of(twin), some)
+            recipients = frozenset(self.chance.sample(self.others, size))
+            self._twins[key] = (digest_of(twin), recipients)
             self._batches[digest_of(twin)] = twin
-        digest, some = self._twins[place]
-        if to not in some:
+        digest, recipients = self._twins[key]
+        if to not in recipients:
             return message
         self._note("equivocates")
         return PrePrepare(message.view, message.slot, digest, self._batches[digest])
 
     def _impersonate(self) -> Request:
-        """What another member never asked for."""
+        """Forge a request from another member."""
         victim = self.chance.choice(self.others)
         command = encode_request(Wanted(0, Put(b"1/a", b"forged")))
         self._note("impersonates")
@@ -199,7 +200,7 @@ class Liar:
         return forged
 
     def _vote(self, to: NodeId, message: Prepare | Commit) -> Prepare | Commit:
-        """To each what he likes to hear."""
+        """Vote for the batch that the recipient was sent."""
         twin = self._twins.get((message.view, message.slot))
         if twin is not None and to in twin[1]:
             return msgspec.structs.replace(message, digest=twin[0])
@@ -209,7 +210,7 @@ class Liar:
         return message
 
     def _forget(self, message: ViewChange) -> ViewChange:
-        """Nothing was prepared, or something else was, later."""
+        """Claim that nothing was prepared, or that another batch was prepared later."""
         self._note("lies in a view-change")
         if self.chance.random() < 0.5:
             return signed(msgspec.structs.replace(message, prepared=(), seen=()), self.keys)
@@ -221,13 +222,13 @@ class Liar:
         return signed(lie, self.keys)
 
     def _misbegin(self, message: NewView) -> NewView:
-        """A new view that forgets what was decided."""
+        """Return a new-view message that omits the decided batches."""
         self._note("lies in a new-view")
         chosen = tuple(NULL for _ in message.chosen)
         return signed(msgspec.structs.replace(message, chosen=chosen), self.keys)
 
     def falsify(self, message: Outline | GotPart) -> Outline | GotPart:
-        """A state that never was, or a part of it that is another."""
+        """Falsify the outline or a part of a state transfer."""
         if self.chance.random() < 0.5:
             return message
         self._note("lies about the state")

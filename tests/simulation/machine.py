@@ -1,7 +1,6 @@
-"""One simulated computer: its disk stays, what runs on it comes and goes.
+"""A simulated computer whose disk persists across restarts.
 
-What runs is what ships: `gateway.cluster.node.Node`. Its hands are the network, the disk's queue and the
-clock of the world.
+It runs the production `gateway.cluster.node.Node` on the world's network, disk queue and clock.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
 
 MS = 1_000_000
 HOME = Path("/state/cluster")
-SNAPSHOT_PATIENCE_NS = 3000 * MS  # a connection that says nothing for so long is closed
+SNAPSHOT_PATIENCE_NS = 3000 * MS  # idle timeout of a snapshot connection
 
 
 class Machine:
@@ -35,33 +34,34 @@ class Machine:
         self.world, self.number = world, number
         self.disk = FaultyFileSystem(world.chance.getrandbits(32))
         self.node: Node | None = None
-        self.run = 0  # counts starts: what belongs to an earlier one is not carried out
+        self.run = 0  # start counter, used to discard callbacks from earlier runs
         self.lost = ""  # why it can never start again
         self.was_spoiled = False
-        self.is_leaving = False  # somebody asked to remove it
-        self.dies_alone = False  # at the next interruption of its disk the program ends, and the disk goes on
+        self.is_leaving = False  # its removal was requested
+        self.dies_alone = False  # the next disk interruption kills the process instead of cutting the power
         self.is_gone = False  # removed, and switched off for good
         self._is_joining = is_joining
         self._is_awake = False
         self._is_syncing = False
-        self._held: list[Callable[[], object]] | None = None  # what happens once it is no longer stopped
+        # callbacks deferred while the process is suspended
+        self._held: list[Callable[[], object]] | None = None
         self._clock_rate = 1.0
-        self._clock_ns = world.chance.randrange(10**12)  # at …
+        self._clock_ns = world.chance.randrange(10**12)  # local time at `_clock_at_ns`
         self._clock_at_ns = world.now_ns
-        self._alarm_ns = 0  # in the world's time: before that nothing is due, unless something happens here
+        self._alarm_ns = 0  # next deadline in world time; reset by any local event
 
-    # Its own monotonic clock
+    # Local monotonic clock
 
     def now_ns(self) -> int:
         return self._clock_ns + int((self.world.now_ns - self._clock_at_ns) * self._clock_rate)
 
     def set_clock_rate(self, rate: float) -> None:
-        """Faster or slower than true time from now on; it never jumps."""
+        """Change the clock's rate without making it jump."""
         self._clock_ns, self._clock_at_ns, self._clock_rate = self.now_ns(), self.world.now_ns, rate
         self._alarm_ns = 0
 
     def tick(self) -> int | None:
-        """What its alarm does; when that goes off next, in the world's time. None while nothing runs."""
+        """Run due timers. Return the next deadline in world time, or None if nothing is running."""
         node = self.node
         if node is None or self._held is not None:
             return None
@@ -77,7 +77,7 @@ class Machine:
         self._alarm_ns = self.world.now_ns + 1 + max(0, int((due_ns - now_ns) / self._clock_rate))
         return self._alarm_ns
 
-    # On and off
+    # Starting and stopping
 
     def start(self) -> None:
         if self.is_gone:
@@ -107,9 +107,9 @@ class Machine:
             self.crash()
             return
         except StorageError as error:
-            if any(words in str(error) for words in ("is lost with it", "no snapshot has")):
+            if any(text in str(error) for text in ("is lost;", "no snapshot covers")):
                 self.lost = str(error)
-            return  # a full disk is tried again
+            return  # a start with a full disk is retried later
         self.node = node
         self._alarm_ns = 0
         for group, member in node.members.items():
@@ -117,14 +117,14 @@ class Machine:
         self.wake()
 
     def crash(self) -> None:
-        """The power goes: of what was not synced, anything may be there afterwards."""
+        """Cut the power. Any part of the unsynced data may survive."""
         self.kill()
-        room = self.disk.room
+        free_space = self.disk.room
         self.disk = self.disk.after_crash(self.world.chance.getrandbits(32))
-        self.disk.room = room
+        self.disk.room = free_space
 
     def kill(self) -> None:
-        """Only the program ends: what it wrote can be read again, and is not durable for that."""
+        """Kill the process. Unsynced data remains readable but is not durable."""
         self.node = None
         self.run += 1
         self.disk.crash_at, self.disk.crash_on = 0, ""
@@ -133,20 +133,20 @@ class Machine:
         self._is_awake = self._is_syncing = False
 
     def stop(self) -> None:
-        """The program stands still, and does not know it (SIGSTOP, or a machine that swaps)."""
+        """Suspend the process, as SIGSTOP or swapping would."""
         if self.node is not None and self._held is None:
             self._held = []
 
     def go_on(self) -> None:
-        """What came meanwhile happens now."""
-        held, self._held = self._held, None
-        for call in held or ():
+        """Resume the process and run the deferred callbacks."""
+        deferred, self._held = self._held, None
+        for call in deferred or ():
             self.soon(0, call)
 
-    # What happens on it
+    # Event handling
 
     def soon(self, delay_ns: int, call: Callable[[], object]) -> None:
-        """Do it later, if this run lasts."""
+        """Schedule a callback, which is dropped if the process restarts first."""
         run = self.run
 
         def execute() -> None:
@@ -156,9 +156,9 @@ class Machine:
         self.world.after(delay_ns, execute)
 
     def do(self, call: Callable[[], object]) -> None:
-        """Now, if anything runs, or when it runs on.
+        """Run a callback now, or on resume if the process is suspended.
 
-        The disk may pull the plug in the middle of anything; one that fails ends the member.
+        A simulated crash or a disk error during the callback stops the member.
         """
         if self.node is None:
             return
@@ -191,7 +191,7 @@ class Machine:
         self.wake()
 
     def has_durably(self, group: GroupId, index: int, term: int | None) -> bool:
-        """Whether an entry could be read after a power cut that spares nothing unsynced."""
+        """Return whether an entry would survive a power cut that loses all unsynced data."""
         disk = FaultyFileSystem()
         disk.entries = {path: Inode(inode.durable) for path, inode in self.disk.durable_entries.items()}
         disk.durable_entries = dict(disk.entries)
@@ -205,7 +205,7 @@ class Machine:
         log.open(lambda found: book.add(found.record) if found.group == group else None)
         return book.has(index, term)
 
-    # Hands
+    # Member I/O
 
     def wake(self) -> None:
         if not self._is_awake:
@@ -216,7 +216,7 @@ class Machine:
         self.world.post(self.number, to, group, message)
 
     def post_snapshot(self, to: NodeId, group: GroupId, *, term: int, ended: Callable[[bool], None]) -> None:
-        """On a connection of its own, which ends in any case."""
+        """Send a snapshot over a dedicated connection. `ended` is always called."""
         node, world = self.node, self.world
         assert node is not None
         data = node.snapshots.newest(group)
@@ -229,17 +229,19 @@ class Machine:
                 is_over = True
                 ended(is_taken)
 
-        def taken() -> None:
+        def on_accepted() -> None:
             if world.is_through(to, self.number):
                 self.soon(0, lambda: end(True))
 
         def arrive() -> None:
-            there = target.node if target is not None else None
-            if data is None or there is None or target is None or not world.is_through(self.number, to):
+            target_node = target.node if target is not None else None
+            if data is None or target_node is None or target is None or not world.is_through(self.number, to):
                 self.soon(0, lambda: end(False))
             else:
-                member = there.members[group]
-                target.do(lambda: member.receive_snapshot(self.number, term, data, target.now_ns(), taken))
+                member = target_node.members[group]
+                target.do(
+                    lambda: member.receive_snapshot(self.number, term, data, target.now_ns(), on_accepted)
+                )
 
         world.after(world.chance.randrange(20 * MS), arrive)
         self.soon(SNAPSHOT_PATIENCE_NS, lambda: end(False))
@@ -275,7 +277,7 @@ class Machine:
 
 
 class _Watching:
-    """An algorithm whose members are looked at. Implements `Algorithm`."""
+    """An `Algorithm` wrapper that checks invariants."""
 
     def __init__(self, algorithm: Algorithm, node: NodeId, laws: Laws) -> None:
         self._algorithm, self._node, self._laws = algorithm, node, laws

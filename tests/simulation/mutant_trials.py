@@ -1,8 +1,8 @@
-"""Tries wrong programs: a process in which all tests are ready forks, changes one function, and runs those
-that reach the change, quickest first.
+"""Run mutants: fork a process with all tests loaded, mutate one function, and run the tests that reach it,
+fastest first.
 
-Nothing is loaded again: functions keep their identity and get other code, so that whoever holds one has the
-wrong one, too.
+No module is reloaded. Functions keep their identity and get new code objects, so existing references see the
+mutation too.
 """
 
 from __future__ import annotations
@@ -31,27 +31,27 @@ from hypothesis import settings
 from tests.simulation.code_mutants import CodeMutant, build
 from tests.simulation.reached_lines import Reach, Source, digest_of
 
-OVERHEAD_SECONDS: Final = 0.005  # of each test
-TIMES_MAX: Final = 10  # as long as a test takes without a mutant; what takes longer does not end
-WATCHED: Final = 5  # times as long as else a test takes while its lines are noted, about
+OVERHEAD_SECONDS: Final = 0.005  # per test
+TIMES_MAX: Final = 10  # a test that takes this many times its normal duration counts as endless
+WATCHED: Final = 5  # approximate slowdown under line coverage
 SPARE_SECONDS: Final = 0.4
-WAIT_SECONDS_MAX: Final = 120  # for one mutant, whatever the machine does beside it
+WAIT_SECONDS_MAX: Final = 120  # wall-clock limit per mutant
 MEMORY_MAX: Final = 3 << 30
 NOTICED, BROKEN = 1, 3  # exit codes
 
 
 class Tried(msgspec.Struct, frozen=True):
-    """What became of one."""
+    """The result for one mutant."""
 
     key: str
     line: int
     verdict: str  # noticed, endless, survived or unreached
-    seconds: float  # of the processor
-    by: str = ""  # the test that noticed
+    seconds: float  # CPU time
+    by: str = ""  # the test that killed the mutant
 
 
 class Trials:
-    """A plugin of pytest: instead of running the tests that were collected, it tries mutants."""
+    """A pytest plugin that runs the collected tests against mutants."""
 
     def __init__(
         self,
@@ -64,9 +64,9 @@ class Trials:
         jobs: int,
         patience: float,
     ) -> None:
-        """`reach_file`: where it is kept what each test runs. `seconds`: when to stop.
+        """`reach_file` caches the coverage of each test, and `seconds` limits the total time.
 
-        `patience`: seconds of tests that a mutant must get past.
+        `patience` is the number of seconds of tests that a mutant must survive.
         """
         self._root, self._paths, self._mutants = root, paths, mutants
         self._reach_file, self._seconds, self._jobs = reach_file, seconds, jobs
@@ -77,22 +77,23 @@ class Trials:
         self._reach: dict[str, Reach] = {}
         self._noticed: defaultdict[str, Counter[str]] = defaultdict(
             Counter
-        )  # in a function or file: by which test
+        )  # kills per test, by function or file
         self.on_tried: Callable[[Tried], None] = lambda _: None
 
     def pytest_configure(self) -> None:
-        """Properties have the same examples each time."""
+        """Make property-based tests deterministic."""
         settings.register_profile("campaign", derandomize=True, database=None, deadline=None)
         settings.load_profile("campaign")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        """Instead of the tests."""
+        """Replace the normal test loop."""
         if session.testsfailed:
             raise session.Interrupted("the tests cannot be collected")
         self._items = {item.nodeid: item for item in session.items}
         self._functions = _functions_by_file(self._root, self._paths)
-        session.config._tmp_path_factory.getbasetemp()  # type: ignore[attr-defined]  # else each makes it anew
+        # else each makes it anew
+        session.config._tmp_path_factory.getbasetemp()  # type: ignore[attr-defined]
         self._measure()
         gc.collect()
         gc.freeze()
@@ -115,30 +116,33 @@ class Trials:
         trial = running.pop(process)
         tried = trial.result(status, usage.ru_utime + usage.ru_stime)
         self.learn(trial.mutant, tried)
-        for test, seconds in trial.seconds():  # better known than from the first time
+        for test, seconds in trial.seconds():  # more accurate than the first measurement
             self._reach[test].seconds = seconds
         self.on_tried(tried)
 
     def learn(self, mutant: CodeMutant, tried: Tried) -> None:
-        """Which tests notice mistakes in which function and file."""
+        """Record which test killed a mutant in this function and file."""
         if tried.by:
-            for place in (self._source.function_of(mutant).name, mutant.path):
-                self._noticed[place][_without_seed(tried.by)] += 1
+            for scope in (self._source.function_of(mutant).name, mutant.path):
+                self._noticed[scope][_without_seed(tried.by)] += 1
 
     def _tests_for(self, mutant: CodeMutant) -> list[pytest.Item]:
-        """Those that reach it, as many as there is time for: first who is likely to notice soon.
+        """Return the tests that reach the mutant and fit the time limit, most promising first.
 
-        Likely is whoever noticed others in the same function or file, and not one more seed of a test.
+        Tests that killed mutants in the same function or file rank higher; further seeds of one test rank
+        lower.
         """
         function = self._source.function_of(mutant).name
-        here, near = self._noticed[function], self._noticed[mutant.path]
+        in_function, near = self._noticed[function], self._noticed[mutant.path]
         reaching = [test for test, reach in self._reach.items() if self._source.is_reached(mutant, reach)]
         reaching.sort(key=lambda test: self._reach[test].seconds)
         worth: dict[str, float] = {}
         seeds: Counter[str] = Counter()
         for test in reaching:
             name = _without_seed(test)
-            noticed = (1 + 10 * here[name] + near[name]) / (10 + 10 * here.total() + near.total())
+            noticed = (1 + 10 * in_function[name] + near[name]) / (
+                10 + 10 * in_function.total() + near.total()
+            )
             worth[test] = (0.02 + noticed) / 4 ** seeds[name] / (self._reach[test].seconds + OVERHEAD_SECONDS)
             seeds[name] += 1
         chosen: list[pytest.Item] = []
@@ -150,39 +154,42 @@ class Trials:
             chosen.append(self._items[test])
         return chosen
 
-    # What each test reaches
+    # Per-test coverage
 
     def _measure(self) -> None:
-        """Of tests that are new or were changed; all must pass."""
+        """Measure the coverage of new and changed tests, all of which must pass."""
         if self._reach_file.exists():
             self._reach = msgspec.json.decode(self._reach_file.read_bytes(), type=dict[str, Reach])
         digests = {path: digest_of(path) for path in {item.path for item in self._items.values()}}
-        known = {
+        cached = {
             test: self._reach[test]
             for test, item in self._items.items()
             if test in self._reach and self._reach[test].digest == digests[item.path]
         }
-        wanted = [item for test, item in self._items.items() if test not in known]
-        if wanted:
-            print(f"simulate: measures what {len(wanted)} tests reach", flush=True)
-        self._reach = known
-        for number, item in enumerate(wanted, 1):
-            known[item.nodeid] = self._reach_of(item)
-            if number % 20 == 0 or number == len(wanted):
-                self._reach_file.write_bytes(msgspec.json.encode(known))
+        pending = [item for test, item in self._items.items() if test not in cached]
+        if pending:
+            print(f"simulate: measures what {len(pending)} tests reach", flush=True)
+        self._reach = cached
+        for number, item in enumerate(pending, 1):
+            cached[item.nodeid] = self._reach_of(item)
+            if number % 20 == 0 or number == len(pending):
+                self._reach_file.write_bytes(msgspec.json.encode(cached))
 
     def _reach_of(self, item: pytest.Item) -> Reach:
-        """In a process of its own."""
-        told = _ask_fork(lambda: _lines_of(item, self._root, self._paths))
-        if told is None:
+        """Measure a test's coverage in a child process."""
+        result = _ask_fork(lambda: _lines_of(item, self._root, self._paths))
+        if result is None:
             raise pytest.UsageError(f"{item.nodeid} fails without any mutant: run it first")
-        seconds, ran = told
+        seconds, ran = result
         return self._source.reach(seconds, item.path, ran)
 
-    # In the process of a mutant
+    # In the mutant's process
 
-    def run(self, mutant: CodeMutant, items: list[pytest.Item], began: memoryview) -> None:
-        """Ends the process where a test notices. `began`: when each did, by the processor's time."""
+    def run(self, mutant: CodeMutant, items: list[pytest.Item], start_times: memoryview) -> None:
+        """Run the tests and exit as soon as one fails.
+
+        Record each test's starting CPU time in `start_times`.
+        """
         signal.signal(signal.SIGPROF, signal.SIG_DFL)
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(WAIT_SECONDS_MAX)
@@ -190,20 +197,20 @@ class Trials:
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY_MAX, MEMORY_MAX))
         self._change(mutant)
         for number, item in enumerate(items):
-            began[number] = time.process_time()
+            start_times[number] = time.process_time()
             signal.setitimer(signal.ITIMER_PROF, TIMES_MAX * self._reach[item.nodeid].seconds + SPARE_SECONDS)
             following = items[number + 1] if number + 1 < len(items) else None
             if not _passes(item, following):
                 os._exit(NOTICED)
 
     def _change(self, mutant: CodeMutant) -> None:
-        """Give the file's functions the code that they have in the wrong program."""
+        """Replace the code of the file's functions with the mutated code."""
         changed = compile(build(self._root, mutant), str(self._root / mutant.path), "exec", dont_inherit=True)
         codes = {(code.co_qualname, code.co_firstlineno): code for code in _codes_in(changed)}
-        for place, functions in self._functions[mutant.path].items():
+        for key, functions in self._functions[mutant.path].items():
             for function in functions:
-                code = codes[place]
-                if not code.co_freevars:  # such as `super()` that was taken out
+                code = codes[key]
+                if not code.co_freevars:  # for example, if `super()` was removed
                     code = code.replace(co_freevars=function.__code__.co_freevars)
                 function.__code__ = code
 
@@ -214,31 +221,31 @@ class _Trial:
     def __init__(self, trials: Trials, mutant: CodeMutant, items: list[pytest.Item]) -> None:
         self.mutant: Final = mutant
         self._items: Final = items
-        # When each test began: 0 for those that did not.
+        # Start time of each test, or 0 if it has not started.
         self._began: Final = memoryview(mmap.mmap(-1, 8 * len(items) + 8)).cast("d")
         self.process: Final = _fork(lambda: trials.run(mutant, items, self._began))
 
     def result(self, status: int, seconds: float) -> Tried:
-        """`seconds`: that the process took."""
+        """Return the result for a process that ended with `status` after `seconds`."""
         code = os.waitstatus_to_exitcode(status)
         verdict = {0: "survived", NOTICED: "noticed"}.get(code, "endless")
         if code == BROKEN:
             raise RuntimeError(f"{self.mutant} cannot be tried")
         if not self._items:
             verdict = "unreached"
-        last = sum(began > 0 for began in self._began) - 1
+        last = sum(start > 0 for start in self._began) - 1
         by = self._items[last].nodeid if code else ""
         return Tried(self.mutant.key, self.mutant.line, verdict, round(seconds, 2), by)
 
     def seconds(self) -> Iterator[tuple[str, float]]:
-        """How long each test took that passed, but for the last."""
-        for item, (began, ended) in zip(self._items, pairwise(self._began), strict=True):
+        """Yield the duration of each test that passed, except the last."""
+        for item, (start, ended) in zip(self._items, pairwise(self._began), strict=True):
             if ended:
-                yield item.nodeid, ended - began
+                yield item.nodeid, ended - start
 
 
 def _fork(call: Callable[[], object]) -> int:
-    """A process that does this, says nothing, and ends."""
+    """Run `call` in a child process with its output discarded, and return the process ID."""
     process = os.fork()
     if process:
         return process
@@ -254,19 +261,19 @@ def _fork(call: Callable[[], object]) -> int:
 
 
 def _ask_fork(call: Callable[[], object]) -> Any:
-    """What it returns in a process of its own; None where it fails."""
+    """Run `call` in a child process and return its result, or None if it fails."""
     reading, writing = os.pipe()
 
-    def answer() -> None:
+    def send_result() -> None:
         with open(writing, "wb") as file:
             pickle.dump(call(), file)
 
-    process = _fork(answer)
+    process = _fork(send_result)
     os.close(writing)
     with open(reading, "rb") as file:
-        told = file.read()
+        data = file.read()
     os.waitpid(process, 0)
-    return pickle.loads(told) if told else None
+    return pickle.loads(data) if data else None
 
 
 def _passes(item: pytest.Item, following: pytest.Item | None = None) -> bool:
@@ -274,14 +281,14 @@ def _passes(item: pytest.Item, following: pytest.Item | None = None) -> bool:
 
 
 def _lines_of(item: pytest.Item, root: Path, paths: list[str]) -> tuple[float, dict[str, list[int]]] | None:
-    """How long it takes, about, and the lines that it runs."""
+    """Return a test's approximate duration and the lines that it runs."""
     coverage = Coverage(data_file=None, config_file=False, include=[str(root / path) for path in paths])
     coverage.set_option("run:disable_warnings", ["no-data-collected"])
-    began = time.process_time()
+    start = time.process_time()
     coverage.start()
     is_passed = _passes(item)
     coverage.stop()
-    seconds = (time.process_time() - began) / WATCHED
+    seconds = (time.process_time() - start) / WATCHED
     data = coverage.get_data()
     ran = {path: sorted(data.lines(str(root / path)) or ()) for path in paths}
     return (seconds, {path: lines for path, lines in ran.items() if lines}) if is_passed else None
@@ -290,22 +297,22 @@ def _lines_of(item: pytest.Item, root: Path, paths: list[str]) -> tuple[float, d
 def _functions_by_file(
     root: Path, paths: Iterable[str]
 ) -> dict[str, dict[tuple[str, int], list[FunctionType]]]:
-    """All that there are now, by their names and lines."""
-    found: dict[str, dict[tuple[str, int], list[FunctionType]]] = {path: {} for path in paths}
+    """Return all live function objects by file, name and line."""
+    functions: dict[str, dict[tuple[str, int], list[FunctionType]]] = {path: {} for path in paths}
     by_name = {str(root / path): path for path in paths}
     gc.unfreeze()
-    for one in gc.get_objects():
-        if isinstance(one, FunctionType) and (path := by_name.get(one.__code__.co_filename)):
-            place = one.__code__.co_qualname, one.__code__.co_firstlineno
-            found[path].setdefault(place, []).append(one)
-    return found
+    for obj in gc.get_objects():
+        if isinstance(obj, FunctionType) and (path := by_name.get(obj.__code__.co_filename)):
+            key = obj.__code__.co_qualname, obj.__code__.co_firstlineno
+            functions[path].setdefault(key, []).append(obj)
+    return functions
 
 
 def _codes_in(code: CodeType) -> Iterator[CodeType]:
-    for one in code.co_consts:
-        if isinstance(one, CodeType):
-            yield one
-            yield from _codes_in(one)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield constant
+            yield from _codes_in(constant)
 
 
 def _without_seed(test: str) -> str:

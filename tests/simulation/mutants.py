@@ -1,7 +1,7 @@
-"""Members that decide one thing wrongly: the simulator must notice each, or it could not notice ours.
+"""Hand-written mutants of Raft members, which check that the simulator detects real bugs.
 
-What is replaced is one decision of the production code; nothing is looked at beside it. What catches a mutant
-are the laws (`tests.cluster.consensus.laws`) and the histories of clients.
+Each replaces one decision in the production code. Only the invariants (`tests.cluster.consensus.laws`) and
+the client histories may detect it.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def commits_beyond_what_was_verified(patch: Patch) -> None:
 
 
 def confirms_what_was_written_over(patch: Patch) -> None:
-    """An answer of the disk to an old write says nothing of entries that replaced it."""
+    """Completion of an old write says nothing about the entries that replaced it."""
 
     def forget(self: ReplicatedLog, index: int) -> None:
         self.durable = min(self.durable, index - 1)
@@ -93,7 +93,7 @@ def confirms_what_was_written_over(patch: Patch) -> None:
 
 
 def counts_a_vote_twice(patch: Patch) -> None:
-    """A message that comes twice is one vote."""
+    """A duplicated message must count as one vote."""
     count = Raft._count
 
     def twice(self: Raft, voter: NodeId, now_ns: int, *, is_granted: bool) -> None:
@@ -111,12 +111,12 @@ def reads_before_it_decided_anything(patch: Patch) -> None:
 
 
 def holds_a_lease_that_nobody_keeps(patch: Patch) -> None:
-    """Lease reads need followers that refuse votes while they hear a leader."""
+    """Lease reads require followers to reject votes while they are in contact with a leader."""
     patch.setattr(Raft, "_hears_leader", lambda self, now_ns: False)
 
 
 def keeps_its_lease_after_handing_over(patch: Patch) -> None:
-    """Whoever is told to take over need not wait for the lease to end."""
+    """The target of a leadership transfer does not wait for the lease to expire."""
     hand_over = Leadership._hand_over
 
     def keep(self: Leadership) -> None:
@@ -128,12 +128,12 @@ def keeps_its_lease_after_handing_over(patch: Patch) -> None:
 
 
 def keeps_members_that_were_written_over(patch: Patch) -> None:
-    """6: a server uses the latest configuration in its log; what is no longer there does not hold."""
+    """6: a server uses the latest configuration in its log; a truncated one no longer applies."""
     patch.setattr(Membership, "truncate", lambda self, index: None)
 
 
 def forgets_sessions_in_snapshots(patch: Patch) -> None:
-    """What was answered before a snapshot would be done again after it."""
+    """A request that completed before a snapshot would be executed again after it."""
 
     encode_pieces = Store.encode_pieces
 
@@ -142,15 +142,15 @@ def forgets_sessions_in_snapshots(patch: Patch) -> None:
         self._state.sessions = {
             number: Session(session.heard, session.settled) for number, session in sessions.items()
         }
-        pieces = encode_pieces(self)
+        chunks = encode_pieces(self)
         self._state.sessions = sessions
-        return pieces
+        return chunks
 
     patch.setattr(Store, "encode_pieces", encode)
 
 
 def believes_a_single_voter_at_once(patch: Patch) -> None:
-    """A quorum of one is durable too before it counts."""
+    """Even with a quorum of one, an entry only counts once it is durable."""
     match_of = Leadership._match_of
 
     def hasty(self: Leadership, node: NodeId) -> int:
@@ -160,7 +160,7 @@ def believes_a_single_voter_at_once(patch: Patch) -> None:
 
 
 def installs_an_older_snapshot(patch: Patch) -> None:
-    """Figure 13: a snapshot of what is known already changes nothing."""
+    """Figure 13: a snapshot of entries that are already known changes nothing."""
 
     def received(self: Raft, sender: NodeId, snapshot: Snapshot, term: int, now_ns: int) -> None:
         core = self._core
@@ -172,18 +172,18 @@ def installs_an_older_snapshot(patch: Patch) -> None:
 
 
 def names_a_snapshot_apart_from_its_state(patch: Patch) -> None:
-    """Index and state are one thing: from a snapshot that is named too early, an entry is applied twice."""
+    """If a snapshot's index is lower than its state, an entry is applied twice."""
     snapshot_at = Raft.snapshot_at
     patch.setattr(Raft, "snapshot_at", lambda self, index: snapshot_at(self, max(1, index - 1)))
 
 
 def does_not_sync_directories(patch: Patch) -> None:
-    """A file whose name is not durable is no file after a power cut."""
+    """A file whose directory entry is not durable disappears in a power cut."""
     patch.setattr(FaultyFileSystem, "sync_directory", lambda self, directory: None)
 
 
 def trusts_what_a_killed_program_wrote(patch: Patch) -> None:
-    """What can be read after a kill need not be there after a power cut."""
+    """Data that is readable after a kill may still be lost in a power cut."""
     patch.setattr(MemberLog, "_make_durable", lambda self: None)
 
 
@@ -205,21 +205,21 @@ def ends_leases_by_its_own_clock(patch: Patch) -> None:
 def changes_members_before_the_last_change_is_decided(patch: Patch) -> None:
     """Dissertation, 4.3. Joint sets need no entry of the leader's own term besides; ours waits for both."""
 
-    def change(self: Leadership, wanted: Members) -> str:
-        self._enter(msgspec.structs.replace(wanted, outgoing=self._core.log.members.voters))
+    def change(self: Leadership, requested: Members) -> str:
+        self._enter(msgspec.structs.replace(requested, outgoing=self._core.log.members.voters))
         return ""
 
     patch.setattr(Leadership, "change", change)
 
 
 def votes_again_before_its_log_is_whole(patch: Patch) -> None:
-    """One decided entry of this term is here: those that were decided on our word before may not be."""
+    """Having one committed entry of this term does not imply having all entries acknowledged earlier."""
 
-    def look(self: Raft, message: Append) -> None:
+    def check(self: Raft, message: Append) -> None:
         if self._core.log.view.term_of(self._core.log.committed) == self._core.term:
             self._core.heal()
 
-    patch.setattr(Raft, "_look_whole", look)
+    patch.setattr(Raft, "_look_whole", check)
 
 
 def votes_in_a_newer_term_while_a_leader_counts_on_it(patch: Patch) -> None:
@@ -227,19 +227,19 @@ def votes_in_a_newer_term_while_a_leader_counts_on_it(patch: Patch) -> None:
     on_vote = Raft._on_vote
 
     def free(self: Raft, sender: NodeId, vote: Vote, now_ns: int) -> None:
-        heard_ns, self._heard_ns = self._heard_ns, -(1 << 60)
+        last_contact_ns, self._heard_ns = self._heard_ns, -(1 << 60)
         on_vote(self, sender, vote, now_ns)
-        self._heard_ns = heard_ns
+        self._heard_ns = last_contact_ns
 
     patch.setitem(Raft._HANDLERS, Vote, free)
 
 
 class Mutant(NamedTuple):
-    """One wrong decision, and what shows it: the name of a transcript, or a schedule of whole members."""
+    """A mutation and the scenario that exposes it: a transcript name or a schedule function."""
 
     patch: Callable[[Patch], None]
     schedule: str | Callable[[], None]
-    is_found_by_chance: bool = False  # by one of a few random seeds, too
+    is_found_by_chance: bool = False  # also detected by one of a few random seeds
 
 
 MUTANTS = (

@@ -1,4 +1,4 @@
-"""Wrong decisions of Paxos and Zab members, each a replacement of one of theirs; see `mutants`."""
+"""Mutants of Paxos and Zab members, each of which replaces one decision; see `mutants`."""
 
 from __future__ import annotations
 
@@ -45,30 +45,30 @@ def goes_on_with_a_lower_proposal(patch: Patch) -> None:
     """P2c."""
 
     def find(self: Proposer, record: Record) -> None:
-        known = self._found.get(record.index)
-        if known is None or record.term < known.term:
+        existing = self._found.get(record.index)
+        if existing is None or record.term < existing.term:
             self._found[record.index] = record
 
     patch.setattr(Proposer, "_find", find)
 
 
 def applies_past_a_gap(patch: Patch) -> None:
-    """3: commands are carried out in order."""
+    """3: commands are executed in order."""
 
     def learn(self: MultiPaxos, message: paxos.Accept) -> None:
         self._slots.committed = max(self._slots.committed, min(message.committed, self._slots.last))
 
     def take_committed(self: MultiPaxos) -> tuple[Record, ...]:
-        found = [self._slots.get(slot) for slot in range(self._handed + 1, self._slots.committed + 1)]
+        records = [self._slots.get(slot) for slot in range(self._handed + 1, self._slots.committed + 1)]
         self._handed = self._slots.committed
-        return tuple(record for record in found if record is not None)
+        return tuple(record for record in records if record is not None)
 
     patch.setattr(MultiPaxos, "_learn", learn)
     patch.setattr(MultiPaxos, "_take_committed", take_committed)
 
 
 def changes_members_at_once(patch: Patch) -> None:
-    """3: those of slot s are said by the state after slot s - alpha, so that all who propose know them."""
+    """3: the state after slot s - alpha determines the members of slot s, so that all proposers know them."""
 
     def decide(self: SlotMemberships, record: Record) -> None:
         self._changes.append((record.index + 1, msgspec.msgpack.decode(record.data, type=Members)))
@@ -95,7 +95,7 @@ def acknowledges_newleader_before_it_is_durable(patch: Patch) -> None:
 
 
 def leaves_out_what_was_proposed_meanwhile(patch: Patch) -> None:
-    """A follower is believed to be equal with its ACK-E."""
+    """A follower is assumed to be in sync as soon as its ACK-E arrives."""
     acknowledged = Primary.acknowledged
 
     def hasty(self: Primary, sender: NodeId, ack: zab.AckEpoch, now_ns: int) -> None:
@@ -111,22 +111,22 @@ def cuts_a_history_one_too_late(patch: Patch) -> None:
     """TRUNC to the first transaction that differs, not to the last that is equal."""
 
     def take(self: ReplicatedLog, entries: Sequence[Record]) -> None:
-        for place, entry in enumerate(entries):
-            known = self.view.term_of(entry.index)
-            if known == entry.term:
+        for position, entry in enumerate(entries):
+            existing = self.view.term_of(entry.index)
+            if existing == entry.term:
                 continue
-            if known is not None:
+            if existing is not None:
                 self.truncate(entry.index + 1)
-                self.append(entries[place + 1 :])
+                self.append(entries[position + 1 :])
             else:
-                self.append(entries[place:])
+                self.append(entries[position:])
             return
 
     patch.setattr(ReplicatedLog, "take", take)
 
 
 def keeps_what_a_snapshot_replaced(patch: Patch) -> None:
-    """SNAP was interrupted: what the log had before is still there, and must be void."""
+    """After an interrupted SNAP, the old log is still present and must be discarded."""
     settle = RecoveredLog.settle
 
     def keep(self: RecoveredLog, snapshot: Snapshot) -> None:
@@ -137,7 +137,7 @@ def keeps_what_a_snapshot_replaced(patch: Patch) -> None:
 
 
 def counts_beyond_its_epoch(patch: Patch) -> None:
-    """The counter of a zxid runs over into the epoch."""
+    """The counter of a zxid overflows into the epoch."""
     patch.setattr(Primary, "_is_used_up", lambda self: False)
 
 
@@ -148,9 +148,9 @@ def counts_an_epoch_without_its_history(patch: Patch) -> None:
         before(self, now_ns)
         election = self._election
         if election is not None:
-            own = msgspec.structs.replace(election._own, epoch=self._accepted)
-            election._own = own  # type: ignore[misc]  # that is the mutation
-            election._change(own)
+            vote = msgspec.structs.replace(election._own, epoch=self._accepted)
+            election._own = vote  # type: ignore[misc]  # that is the mutation
+            election._change(vote)
 
     before = Zab._look
     patch.setattr(Zab, "_look", look)

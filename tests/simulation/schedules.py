@@ -1,4 +1,4 @@
-"""Small worlds in which one thing happens: each shows a decision that only whole members take."""
+"""Small deterministic scenarios, each of which exercises one decision of a complete member."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.simulation.world import GROUP, World
 
 
 def quiet(name: str) -> World:
-    """Three members and a leader; the disks are looked at whenever something is decided."""
+    """Return three members with a leader. Durability is checked on every commit."""
     world = World(1)
     world.laws[GROUP].name = name
     world.looks_every = 1
@@ -26,27 +26,27 @@ def leading(world: World) -> Machine:
 
 
 def ask(world: World, operation: Operation, *, session: int = 0, serial: int = 0) -> Outcome:
-    """At whoever leads, and wait for the answer."""
+    """Send a request to the leader and wait for the response."""
     machine = leading(world)
-    answers: list[Answer] = []
+    responses: list[Answer] = []
 
     def do() -> None:
         assert machine.node is not None
         now_ns = machine.now_ns()
         member = machine.node.members[GROUP]
         member.ask(
-            operation, answers.append, now_ns, until_ns=now_ns + 2000 * MS, session=session, serial=serial
+            operation, responses.append, now_ns, until_ns=now_ns + 2000 * MS, session=session, serial=serial
         )
 
     machine.do(do)
-    world.run(3000 * MS, until=lambda: answers)
-    assert answers, "no answer"
-    assert isinstance(answers[0], Outcome), answers
-    return answers[0]
+    world.run(3000 * MS, until=lambda: responses)
+    assert responses, "no answer"
+    assert isinstance(responses[0], Outcome), responses
+    return responses[0]
 
 
 def take_snapshots(world: World) -> None:
-    world.run(200 * MS)  # until everybody has applied everything
+    world.run(200 * MS)  # until all members have applied all entries
     for machine in world.machines.values():
         assert machine.node is not None
         machine.do(machine.node.members[GROUP].take_snapshot)
@@ -63,29 +63,29 @@ def lose_power(world: World) -> None:
 
 
 def asks_again_after_a_snapshot() -> None:
-    """A client did not hear the answer; meanwhile everybody started again from a snapshot."""
+    """A client retries a request after all members have restarted from a snapshot."""
     world = quiet("asked again")
     session = ask(world, Open()).revision
     create = Transaction((Check(b"k", revision=0),), (Put(b"k", b"1"),))
-    began = world.now_ns
+    start_ns = world.now_ns
     ask(world, create, session=session, serial=1)
     take_snapshots(world)
     lose_power(world)
-    answer = ask(world, create, session=session, serial=1)
-    call = Call(1, b"k", began, world.now_ns, b"1", is_conditional=True, is_done=answer.is_done)
+    response = ask(world, create, session=session, serial=1)
+    call = Call(1, b"k", start_ns, world.now_ns, b"1", is_conditional=True, is_done=response.is_done)
     if check_key([call]) is not Verdict.OK:
-        raise Broken(f"nobody else writes the key, and a client hears that it was there: {answer}")
+        raise Broken(f"nobody else writes the key, and a client hears that it was there: {response}")
 
 
 def starts_from_a_snapshot() -> None:
-    """One member does, the others have it all in memory: they must stay equal."""
+    """One member restarts from a snapshot and must stay in sync with the others."""
     world = quiet("from a snapshot")
     for number in range(5):
         ask(world, Put(b"k", b"%d" % number))
     take_snapshots(world)
-    one = next(machine for machine in world.machines.values() if machine is not leading(world))
-    one.crash()
-    one.start()
+    follower = next(machine for machine in world.machines.values() if machine is not leading(world))
+    follower.crash()
+    follower.start()
     ask(world, Put(b"k", b"last"))
     world.run(500 * MS)
 
@@ -98,9 +98,10 @@ def writes_and_loses_power() -> None:
 
 
 def is_killed_between_write_and_sync() -> None:
-    """One follower hears nothing; the other one writes, is killed before the sync, and starts again."""
+    """One follower is cut off; the other writes, is killed before the sync, and restarts."""
     world = quiet("killed")
-    for machine in world.machines.values():  # else what is reserved is cut off at the start, and all synced
+    # otherwise startup truncates the preallocated space, which syncs everything
+    for machine in world.machines.values():
         machine.disk.can_reserve = False
     for number in range(10):
         ask(world, Put(b"k", b"%d" % number))
@@ -124,7 +125,7 @@ def is_killed_between_write_and_sync() -> None:
 
 
 def lets_a_lease_run_out() -> None:
-    """Its key goes on every member at the same entry."""
+    """The key of an expired lease is deleted at the same entry on every member."""
     world = quiet("lease")
     lease = ask(world, Grant(300)).revision
     ask(world, Put(b"k", b"1", lease=lease))

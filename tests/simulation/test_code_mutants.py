@@ -1,4 +1,4 @@
-"""The campaign's wrong programs are what their names say, and only tests that run a change judge it."""
+"""Mutants match their names, and only tests that reach a mutation are run against it."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ def root(tmp_path: Path) -> Path:
 
 
 def mutant(root: Path, name: str) -> CodeMutant:
-    return next(one for one in mutants_of(root, "acceptor.py") if one.name == name)
+    return next(candidate for candidate in mutants_of(root, "acceptor.py") if candidate.name == name)
 
 
-def test_decisions_are_changed_and_texts_are_not(root: Path) -> None:
-    names = [one.name.partition(": ")[2] for one in mutants_of(root, "acceptor.py")]
+def test_logic_is_mutated_but_messages_are_not(root: Path) -> None:
+    names = [candidate.name.partition(": ")[2] for candidate in mutants_of(root, "acceptor.py")]
     assert sorted(names) == [
         "ballot < self.promised -> ballot <= self.promised",
         "if ballot < self.promised -> if False",
@@ -57,16 +57,16 @@ def test_a_mutant_differs_in_one_place(root: Path) -> None:
     assert changed == expected
 
 
-def test_a_test_is_asked_about_the_lines_that_it_runs(root: Path) -> None:
+def test_only_tests_that_cover_a_mutant_are_selected(root: Path) -> None:
     source = Source(root, ["acceptor.py"])
     first = mutant(root, "Acceptor.promise: ballot < self.promised -> ballot <= self.promised")
     later = mutant(root, "Acceptor.promise: self.promised = ballot -> pass")
     reach = source.reach(0.1, Path(__file__), {"acceptor.py": [4, 5, 6]})
-    assert [source.is_reached(one, reach) for one in (first, later)] == [True, False]
+    assert [source.is_reached(candidate, reach) for candidate in (first, later)] == [True, False]
     moved = PROGRAM.replace("class", "\n\nclass")
     (root / "acceptor.py").write_text(moved)
     assert is_asked(root, reach) == [True, False]
-    (root / "acceptor.py").write_text(moved.replace("info", "debug"))  # its lines may be others now
+    (root / "acceptor.py").write_text(moved.replace("info", "debug"))  # its line numbers may have changed
     assert is_asked(root, reach) == [True, True]
 
 

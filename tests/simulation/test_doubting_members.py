@@ -1,4 +1,4 @@
-"""Up to f members lie, all the time; clients must never see two truths, and get answers in the end."""
+"""With up to f Byzantine members, clients see a consistent state and eventually get responses."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from tests.simulation.doubting import run_seed
 
 
 @seeds(2, of=60)
-def test_honest_members_agree_whatever_the_others_say(seed: int) -> None:
+def test_honest_members_agree_despite_byzantine_members(seed: int) -> None:
     run_seed(seed)
 
 
 def run_seeds(first: int) -> None:
-    """The first one found it when this was written; whatever changes in the world moves that a little."""
+    """Run five seeds. `first` originally exposed the bug, but changes to the simulation can shift that."""
     for seed in range(first, first + 5):
         run_seed(seed)

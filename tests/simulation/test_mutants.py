@@ -1,4 +1,4 @@
-"""Wrong members are noticed by what they say and by what clients see, and by nothing else."""
+"""Mutated members are detected from their messages and the client histories alone."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.simulation.mutants import MUTANTS, Mutant
 from tests.simulation.schedules import SCHEDULES
 
 TRANSCRIPTS = Path(__file__).parents[1] / "cluster" / "consensus" / "transcripts"
-SEEDS = 8  # tried for those that chance finds easily
+SEEDS = 8  # number of seeds for mutants that random runs find easily
 
 
 @pytest.fixture(scope="module")
 def caught(request: pytest.FixtureRequest) -> Iterator[list[str]]:
-    """What caught each; told at the end."""
+    """Collect what detected each mutant, and print it at the end."""
     lines: list[str] = []
     yield lines
     capture = request.config.pluginmanager.getplugin("capturemanager")
@@ -40,7 +40,7 @@ def run_seeds() -> None:
 
 
 @pytest.mark.parametrize("schedule", SCHEDULES, ids=lambda schedule: schedule.__name__)
-def test_nothing_is_wrong_with_ours(schedule: Callable[[], None]) -> None:
+def test_unmutated_members_pass_all_schedules(schedule: Callable[[], None]) -> None:
     """Transcripts have a test of their own."""
     schedule()
 
@@ -50,10 +50,10 @@ def test_a_wrong_decision_is_noticed(
     mutant: Mutant, monkeypatch: pytest.MonkeyPatch, caught: list[str]
 ) -> None:
     mutant.patch(monkeypatch)
-    with pytest.raises(Broken) as found:
+    with pytest.raises(Broken) as excinfo:
         play(mutant.schedule)
-    caught.append(f"{mutant.patch.__name__}: {found.value}")
+    caught.append(f"{mutant.patch.__name__}: {excinfo.value}")
     if mutant.is_found_by_chance:
-        with pytest.raises(Broken) as found:
+        with pytest.raises(Broken) as excinfo:
             run_seeds()
-        caught.append(f"    and by chance: {found.value}")
+        caught.append(f"    and by chance: {excinfo.value}")

@@ -1,4 +1,4 @@
-"""Wrong Paxos and Zab members are noticed by what they say and by what clients see."""
+"""Mutated Paxos and Zab members are detected from their messages and the client histories."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ TRANSCRIPTS = Path(__file__).parents[1] / "cluster" / "consensus" / "transcripts
 
 
 @pytest.mark.parametrize("mutant", [*OF_PAXOS, *OF_ZAB], ids=lambda mutant: mutant.patch.__name__)
-def test_a_wrong_decision_is_noticed_here_too(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_paxos_and_zab_mutants_are_detected(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant.patch(monkeypatch)
     assert isinstance(mutant.schedule, str)
-    with pytest.raises((Broken, InvariantError)) as found:  # the second where a member cannot read its log
+    with pytest.raises((Broken, InvariantError)) as excinfo:  # the latter if a member cannot read its log
         run((TRANSCRIPTS / f"{mutant.schedule}.txt").read_text(), mutant.schedule)
-    print(f"{mutant.patch.__name__}: {found.value}")
+    print(f"{mutant.patch.__name__}: {excinfo.value}")

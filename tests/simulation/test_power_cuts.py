@@ -1,4 +1,4 @@
-"""The power goes while a member's log is written: any part of what was not synced may be there."""
+"""Power cuts while a member's log is being written. Any part of the unsynced data may survive."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LIVES = 12
 
 
 class Life:
-    """One run of a member's log. Commands are numbered through all lives."""
+    """One run of a member's log. Command numbers continue across runs."""
 
     def __init__(self, disk: FaultyFileSystem) -> None:
         self.found: list[Found] = []
@@ -33,16 +33,16 @@ class Life:
         self.loss = self.log.open(self.found.append)
 
     def numbers(self) -> list[int]:
-        """Of the commands that it goes on from."""
-        return [one.record.index for one in self.found if one.record.kind == Kind.COMMAND]
+        """Return the indexes of the recovered commands."""
+        return [entry.record.index for entry in self.found if entry.record.kind == Kind.COMMAND]
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_a_member_goes_on_from_all_that_was_synced_and_nothing_behind_a_hole(seed: int) -> None:
+def test_recovery_keeps_synced_records_and_drops_those_after_a_gap(seed: int) -> None:
     live(seed)
 
 
-def test_whoever_believes_what_stands_behind_a_hole_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mutant_that_accepts_records_after_a_gap_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(member_log._Reader, "chain", property(lambda _: None, lambda *_: None), raising=False)
     with pytest.raises(AssertionError):
         live_often()
@@ -54,21 +54,21 @@ def live_often() -> None:
 
 
 def live(seed: int) -> None:
-    """Several lives on one disk."""
+    """Write, crash and recover several times on one disk."""
     chance, disk = random.Random(seed), FaultyFileSystem(seed)
     disk.can_reserve = seed % 2 == 0
     synced: list[int] = []
     for _ in range(LIVES):
         life = Life(disk)
         numbers = life.numbers()
-        assert life.loss is None, life.loss  # a power cut is no loss of what was promised
+        assert life.loss is None, life.loss  # a power cut must not lose acknowledged state
         assert numbers == list(range(1, len(numbers) + 1))
         assert len(numbers) >= len(synced)
         synced = numbers
         try:
             for _ in range(chance.randrange(6)):
                 written = list(synced)
-                for _ in range(chance.randrange(1, 12)):  # one write: in pieces on the disk
+                for _ in range(chance.randrange(1, 12)):  # one write, which reaches the disk in parts
                     written.append(len(written) + 1)
                     data = bytes(chance.randrange(200))
                     life.log.append(GROUP, [Record(Kind.COMMAND, written[-1], 1, data)])

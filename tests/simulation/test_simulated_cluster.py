@@ -1,4 +1,4 @@
-"""Members as they ship, on disks, networks and clocks that fail; clients that must never see two truths."""
+"""Production members on faulty disks, networks and clocks must give clients a consistent view."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ from tests.simulation.campaign import run_seed
 
 
 @seeds(3, of=60)
-def test_members_agree_whatever_fails(seed: int) -> None:
+def test_members_agree_despite_faults(seed: int) -> None:
     run_seed(seed)

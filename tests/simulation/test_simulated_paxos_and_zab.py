@@ -1,4 +1,4 @@
-"""The same worlds as for Raft, with members that agree by another algorithm."""
+"""The Raft simulation, run with Paxos and Zab."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ from tests.simulation.campaign import run_seed
 
 @seeds(2, of=60)
 @pytest.mark.parametrize("algorithm", ["paxos", "zab"])
-def test_they_agree_whatever_fails(algorithm: str, seed: int) -> None:
+def test_paxos_and_zab_members_agree_despite_faults(algorithm: str, seed: int) -> None:
     run_seed(seed, algorithm=algorithm)

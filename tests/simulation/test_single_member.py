@@ -1,4 +1,4 @@
-"""What one member does between its algorithm, its disk, the others and whoever asks."""
+"""How one member coordinates its algorithm, its disk, its peers and its clients."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ WORD = Envelope(2, "I promise")
 
 
 class Script:
-    """An algorithm that wants what a test says, and notes what it hears."""
+    """A scripted algorithm that records the calls that it receives."""
 
     def __init__(self) -> None:
         self.wanted: deque[Ready] = deque()
@@ -62,7 +62,7 @@ class Script:
         return self.due_ns
 
     def tick(self, _: int) -> None:
-        """Time is nothing to it."""
+        """Do nothing."""
 
     def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002 - the protocol's
         self.told.append(id)
@@ -74,10 +74,10 @@ class Script:
         self.told.append(change)
 
     def applied(self, upto: int) -> None:
-        """It does not care."""
+        """Do nothing."""
 
     def compact(self, upto: int) -> None:
-        """Nor here."""
+        """Do nothing."""
 
     def snapshot_at(self, index: int) -> Snapshot:
         return Snapshot(index, 1, self.members)
@@ -91,7 +91,7 @@ class Script:
 
 
 class Setup:
-    """A member that follows a script, and a disk that is done when a test says so."""
+    """A member with a scripted algorithm and a disk that the test steps manually."""
 
     def __init__(self, *, is_joining: bool = False) -> None:
         self.collect: list[Callable[[], None]] = []
@@ -121,16 +121,16 @@ class Setup:
         self.saving.append(saved)
 
     def wake(self) -> None:
-        """Tests pump."""
+        """Do nothing: the tests call `pump` themselves."""
 
-    def want(self, number: int, *, writes: bool = True, **what: Any) -> None:
+    def want(self, number: int, *, writes: bool = True, **fields: Any) -> None:
         records = (Record(Kind.STATE, 0, number),) if writes else ()
-        self.script.wanted.append(Ready(number, records, **what))
+        self.script.wanted.append(Ready(number, records, **fields))
         self.member.pump(0)
 
 
-def test_what_is_promised_waits_for_all_that_was_written_before() -> None:
-    """The disk is done with the first write, and that is heard after the second one began."""
+def test_durable_messages_wait_for_all_earlier_writes() -> None:
+    """Completion of the first write is reported after the second has started."""
     setup = Setup()
     setup.want(1)
     setup.log.writer.step()
@@ -145,21 +145,21 @@ def test_what_is_promised_waits_for_all_that_was_written_before() -> None:
     assert (setup.script.durable[3:], setup.sent[1:]) == ([4], [WORD.message]), "nothing is on its way"
 
 
-def test_whoever_waits_makes_no_algorithm_late() -> None:
+def test_pending_request_does_not_delay_the_algorithm_deadline() -> None:
     setup = Setup()
-    told: list[object] = []
-    setup.member.read(told.append, 0, until_ns=500 * MS)
+    responses: list[object] = []
+    setup.member.read(responses.append, 0, until_ns=500 * MS)
     setup.member.tick(0)
     for due_ns, expected in ((None, LOOK_NS), (LOOK_NS // 2, LOOK_NS // 2), (2 * LOOK_NS, LOOK_NS)):
         setup.script.due_ns = due_ns
         assert setup.member.deadline_ns() == expected
     setup.want(1, writes=False, reads=(Read(1, 0),))
-    assert len(told) == 1
+    assert len(responses) == 1
     assert setup.member._reads_at == []
     assert setup.member.deadline_ns() == setup.script.due_ns
 
 
-def test_whoever_would_join_asks_now_and_then_until_it_votes_or_is_told_to_stop() -> None:
+def test_join_is_retried_until_member_votes_or_is_stopped() -> None:
     for is_stopped in (False, True):
         setup = Setup(is_joining=True)
         setup.script.members = Members((2, 3))
@@ -171,18 +171,18 @@ def test_whoever_would_join_asks_now_and_then_until_it_votes_or_is_told_to_stop(
         else:
             setup.script.members = Members((1, 2, 3))
             setup.member.tick(2 * JOIN_EVERY_NS)
-            setup.script.members = Members((2, 3))  # it was taken out
+            setup.script.members = Members((2, 3))  # it was removed
         setup.member.tick(3 * JOIN_EVERY_NS)
         assert len(setup.sent) == 4
 
 
-def test_a_new_member_learns_first_and_votes_once_it_is_hardly_behind() -> None:
+def test_learner_is_promoted_once_nearly_caught_up() -> None:
     setup = Setup()
     setup.script.committed = 5 * JOIN_ENTRIES
 
-    def joins(applied: int, **known: tuple[int, ...]) -> list[Any]:
+    def joins(applied: int, **fields: tuple[int, ...]) -> list[Any]:
         setup.script.told.clear()
-        setup.script.members = Members((1, 2, 3), **known)
+        setup.script.members = Members((1, 2, 3), **fields)
         setup.member.receive(4, Join(applied), 0)
         return setup.script.told
 
@@ -191,74 +191,74 @@ def test_a_new_member_learns_first_and_votes_once_it_is_hardly_behind() -> None:
     assert joins(4 * JOIN_ENTRIES, learners=(4, 5)) == [Members((1, 2, 3, 4), learners=(5,))]
 
 
-def test_who_is_refused_for_too_much_that_waits_has_nothing_done(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_request_rejected_for_full_queue_is_not_executed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(requests_module, "ASKED_MAX", 0)
     setup = Setup()
-    told: list[Any] = []
-    setup.member.ask(Put(b"k", b"1"), told.append, 0, until_ns=MS)
-    setup.member.read(told.append, 0, until_ns=MS)
-    setup.member.change(Transfer(2), told.append, 0, until_ns=MS)
-    assert told == [Refusal("0 requests wait already")] * 3
+    responses: list[Any] = []
+    setup.member.ask(Put(b"k", b"1"), responses.append, 0, until_ns=MS)
+    setup.member.read(responses.append, 0, until_ns=MS)
+    setup.member.change(Transfer(2), responses.append, 0, until_ns=MS)
+    assert responses == [Refusal("too many pending requests: the limit is 0")] * 3
     assert setup.script.told == []
 
 
-def test_whoever_forwarded_a_request_hears_why_it_is_refused() -> None:
+def test_forwarding_member_receives_the_rejection_reason() -> None:
     setup = Setup()
     setup.member.receive(2, Forward(encode_request(Request(7, Put(b"k", b"1")))), 0)
-    (own,) = setup.script.told
-    setup.want(1, writes=False, events=(Refused(own, "not now", 0),))
+    (local_id,) = setup.script.told
+    setup.want(1, writes=False, events=(Refused(local_id, "not now", 0),))
     assert setup.sent == [Forwarded(7, None, "not now")]
 
 
 def test_a_read_waits_until_its_entry_is_applied() -> None:
     setup = Setup()
-    told: list[object] = []
+    responses: list[object] = []
     applied: list[int] = []
     setup.member.on_applied = applied.append
-    setup.member.read(told.append, 0, until_ns=500 * MS)
+    setup.member.read(responses.append, 0, until_ns=500 * MS)
     setup.want(1, writes=False, reads=(Read(1, 2),))
     for index in (1, 2):
-        assert told == []
+        assert responses == []
         setup.want(1 + index, writes=False, committed=(Record(Kind.NOTHING, index, 1),))
-    assert told == [None]
+    assert responses == [None]
     assert applied == [1, 2]
 
 
-def test_only_another_leader_is_a_reason_to_ask_again() -> None:
+def test_pending_requests_fail_only_when_the_leader_changes() -> None:
     setup = Setup()
-    told: list[object] = []
-    heard: list[object] = []
-    setup.member.on_event = heard.append
+    responses: list[object] = []
+    events: list[object] = []
+    setup.member.on_event = events.append
     for leader, term, count in ((1, 1, 0), (1, 2, 0), (2, 3, 1)):
         setup.script.leader = leader
         setup.want(term, writes=False, events=(Led(leader, term),))
         if term == 1:
-            setup.member.ask(Put(b"k", b"1"), told.append, 0, until_ns=MS)
-        assert len(told) == count
-    assert len(heard) == 3
+            setup.member.ask(Put(b"k", b"1"), responses.append, 0, until_ns=MS)
+        assert len(responses) == count
+    assert len(events) == 3
 
 
-def test_a_snapshot_that_comes_replaces_the_state_if_the_algorithm_takes_it() -> None:
+def test_received_snapshot_replaces_state_if_algorithm_accepts_it() -> None:
     full = Store()
     full.apply(5, Request(0, Put(b"k", b"1")))
     for members, keys in ((Members((1, 2, 3)), 1), (Members((1, 2, 3), witnesses=(1,)), 0)):
         setup = Setup()
-        taken: list[bool] = []
+        acks: list[bool] = []
         snapshot = Snapshot(5, 1, members)
         data = encode_snapshot(snapshot, full.encode())
-        for is_wanted in (False, True):
-            setup.member.receive_snapshot(2, 1, data, 0, lambda: taken.append(True))  # noqa: B023 - now
-            assert len(taken) == is_wanted, "not before it is durable"
+        for is_accepted in (False, True):
+            setup.member.receive_snapshot(2, 1, data, 0, lambda: acks.append(True))  # noqa: B023 - now
+            assert len(acks) == is_accepted, "not before it is durable"
             setup.saving.pop()()
             assert setup.script.told.pop() == snapshot
             assert not setup.member.take_snapshot(), "the state is about to be another one"
-            if is_wanted:
+            if is_accepted:
                 setup.script.wanted.append(Ready(1, snapshot=snapshot))
             setup.member.pump(0)
-            assert setup.member.store.applied == 5 * is_wanted
+            assert setup.member.store.applied == 5 * is_accepted
             assert not setup.member._received, "it may be large"
         assert len(setup.member.store) == keys
-        assert len(taken) == 2
+        assert len(acks) == 2
         assert setup.member.take_snapshot()
 
 
@@ -275,16 +275,16 @@ def test_a_snapshot_is_made_for_a_member_that_needs_a_newer_one() -> None:
     assert setup.sent == ["snapshot to 2"]
 
 
-def test_a_change_that_is_not_refused_is_answered_once() -> None:
+def test_accepted_change_gets_exactly_one_response() -> None:
     setup = Setup()
-    told: list[object] = []
-    setup.member.change(Transfer(2), told.append, 0, until_ns=MS)
+    responses: list[object] = []
+    setup.member.change(Transfer(2), responses.append, 0, until_ns=MS)
     setup.member.pump(0)
-    assert told == [Outcome(0)]
+    assert responses == [Outcome(0)]
     assert setup.member._changes == []
 
 
-def test_a_request_that_is_forwarded_twice_is_carried_out_once() -> None:
+def test_request_forwarded_twice_is_executed_once() -> None:
     world = quiet("twice")
     machine = leading(world)
     assert machine.node is not None
@@ -305,8 +305,8 @@ def hand_over(machine: Machine, to: Machine) -> None:
     assert leading(machine.world) is to
 
 
-def test_a_lease_has_its_whole_time_again_with_each_change_of_who_leads() -> None:
-    """Whoever renewed it meanwhile may have told the other one."""
+def test_leader_change_resets_lease_ttl() -> None:
+    """The lease may have been renewed with the other leader in the meantime."""
     world = quiet("lease")
     first = leading(world)
     second = next(machine for machine in world.machines.values() if machine is not first)
@@ -331,20 +331,22 @@ def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
     world.run(5000 * MS, until=world.leader)
     machine = leading(world)
     save, saved = machine.save_snapshot, []
-    machine.save_snapshot = lambda *given: (saved.append(True), save(*given))  # type: ignore[method-assign]  # stood in for
+    # stood in for
+    machine.save_snapshot = lambda *given: (saved.append(True), save(*given))  # type: ignore[method-assign]
     for number in range(90):
         ask(world, Put(b"k", b"%d" % number + b"x" * 500))
     world.run(500 * MS)
-    for one in world.machines.values():
-        assert one.node is not None
-        assert one.node.log.size_bytes < 40_000
+    for cluster_machine in world.machines.values():
+        assert cluster_machine.node is not None
+        assert cluster_machine.node.log.size_bytes < 40_000
     if algorithm == "paxos":
         assert machine.node is not None
-        assert machine.node.members[GROUP].strategy._slots.base > 50  # type: ignore[attr-defined]  # of the one algorithm
+        # of the one algorithm
+        assert machine.node.members[GROUP].strategy._slots.base > 50  # type: ignore[attr-defined]
     assert 2 <= len(saved) <= 30
 
 
-def test_a_snapshot_that_a_killed_program_left_is_durable_before_anything_follows_from_it() -> None:
+def test_snapshot_left_by_killed_process_is_synced_before_use() -> None:
     world = quiet("killed")
     ask(world, Put(b"k", b"1"))
     machine = leading(world)

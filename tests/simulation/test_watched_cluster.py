@@ -1,4 +1,4 @@
-"""Whoever watches a simulated cluster sees every revision once, in order, whatever happens to its members."""
+"""A watcher of a simulated cluster sees every revision once and in order, despite faults."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SEEDS = range(1, 7)
 
 
 class Truth:
-    """All that ever changed, as whoever applied it first has it."""
+    """A record of all changes, taken from the first member that applies each."""
 
     def __init__(self, world: World) -> None:
         self.changes: dict[int, tuple[Change, ...]] = {}
@@ -58,12 +58,12 @@ class Truth:
 
 
 class Watcher:
-    """Asks any member that runs; where none of its past is left, begins again with the next revision."""
+    """A watcher that polls random running members and skips ahead after compaction."""
 
     def __init__(self, world: World, truth: Truth, number: int) -> None:
         self._world, self._truth = world, truth
         self._chance = random.Random(number)
-        self._pause_ns = (60 if number else 3000) * MS  # one is slow
+        self._pause_ns = (60 if number else 3000) * MS  # watcher 0 is slow
         self.seen = 0
         self.gaps = 0
         self._begin(0)
@@ -86,7 +86,7 @@ class Watcher:
             updates = self._course.take(Reply(0, outcome, changes=changes))
         except Compacted as error:
             self.gaps += 1
-            if self._chance.random() < 0.2:  # else another one may have more
+            if self._chance.random() < 0.2:  # otherwise try another member, which may have more history
                 self._begin(error.oldest - 1)
             return
         for update in updates:

@@ -1,4 +1,4 @@
-"""What a whole member does when it is asked, joins, leaves, or finds its disk spoiled."""
+"""How a complete member handles requests, joining, leaving and disk corruption."""
 
 from __future__ import annotations
 
@@ -24,31 +24,35 @@ from tests.simulation.world import GROUP, Options, World
 
 
 def follower(world: World) -> Machine:
-    return next(one for one in world.machines.values() if one.node is not None and one is not leading(world))
+    return next(
+        machine
+        for machine in world.machines.values()
+        if machine.node is not None and machine is not leading(world)
+    )
 
 
-def change(world: World, wanted: Members | Transfer, machine: Machine) -> list[Answer]:
-    answers: list[Answer] = []
+def change(world: World, requested: Members | Transfer, machine: Machine) -> list[Answer]:
+    responses: list[Answer] = []
     assert machine.node is not None
     now_ns = machine.now_ns()
-    machine.node.members[GROUP].change(wanted, answers.append, now_ns, until_ns=now_ns + 1000 * MS)
+    machine.node.members[GROUP].change(requested, responses.append, now_ns, until_ns=now_ns + 1000 * MS)
     machine.wake()
     world.run(1000 * MS)
-    return answers
+    return responses
 
 
 def read(world: World, machine: Machine) -> list[Refusal | Unknown | None]:
-    told: list[Refusal | Unknown | None] = []
+    responses: list[Refusal | Unknown | None] = []
     assert machine.node is not None
     now_ns = machine.now_ns()
-    machine.node.members[GROUP].read(told.append, now_ns, until_ns=now_ns + 1000 * MS)
+    machine.node.members[GROUP].read(responses.append, now_ns, until_ns=now_ns + 1000 * MS)
     machine.wake()
     world.run(1500 * MS)
-    return told
+    return responses
 
 
 def spoil(machine: Machine, byte: int) -> None:
-    """One bit of the first segment, while it is off."""
+    """Flip one bit in the first segment of a stopped member."""
     path = min(path for path in machine.disk.entries if path.suffix == ".log")
     inode = machine.disk.entries[path]
     inode.content[byte] ^= 1
@@ -60,49 +64,49 @@ def test_every_member_answers_writes_and_reads() -> None:
     ask(world, Put(b"k", b"1"))
     for machine in world.machines.values():
         assert machine.node is not None
-        answers: list[Answer] = []
+        responses: list[Answer] = []
         now_ns = machine.now_ns()
         member = machine.node.members[GROUP]
-        member.ask(Put(b"k", b"%d" % machine.number), answers.append, now_ns, until_ns=now_ns + 1000 * MS)
+        member.ask(Put(b"k", b"%d" % machine.number), responses.append, now_ns, until_ns=now_ns + 1000 * MS)
         machine.wake()
         world.run(200 * MS)
-        assert [type(answer) for answer in answers] == [Outcome]
+        assert [type(response) for response in responses] == [Outcome]
         assert read(world, machine) == [None]
         item = member.store.get(b"k")
         assert item is not None
         assert item.value == b"%d" % machine.number
 
 
-def test_bad_requests_and_silence_are_answered() -> None:
+def test_invalid_request_is_rejected_and_stalled_request_times_out() -> None:
     world = quiet("bad")
     machine = leading(world)
     assert machine.node is not None
     member = machine.node.members[GROUP]
-    answers: list[Answer] = []
-    member.ask(Put(b"", b""), answers.append, 0, until_ns=1)
-    assert answers == [Refusal("found a key of 0 bytes, expected 1 to 1024")]
+    responses: list[Answer] = []
+    member.ask(Put(b"", b""), responses.append, 0, until_ns=1)
+    assert responses == [Refusal("found a key of 0 bytes, expected 1 to 1024")]
     world.cut = {(a, b) for a in world.machines for b in world.machines}
     now_ns = machine.now_ns()
-    member.ask(Put(b"k", b""), answers.append, now_ns, until_ns=now_ns + 100 * MS)
+    member.ask(Put(b"k", b""), responses.append, now_ns, until_ns=now_ns + 100 * MS)
     machine.wake()
     world.run(1000 * MS)
-    assert answers[1:] == [Unknown("no answer in time")]
+    assert responses[1:] == [Unknown("request timed out")]
 
 
-def test_a_witness_refuses_reads_and_counts_votes() -> None:
+def test_witness_votes_but_rejects_reads() -> None:
     world = World(3, options=Options(witnesses=1))
     world.run(5000 * MS, until=world.leader)
     ask(world, Put(b"k", b"1"))
     assert read(world, world.machines[3]) == [
-        Refusal("this member is a witness: it votes, and keeps no data")
+        Refusal("this member is a witness: it votes but stores no data")
     ]
     other = next(world.machines[number] for number in (1, 2) if world.machines[number] is not leading(world))
     other.crash()
     ask(world, Put(b"k", b"2"))
 
 
-def test_a_witness_starts_again_from_a_snapshot() -> None:
-    """There is no state in it."""
+def test_witness_restarts_from_a_snapshot() -> None:
+    """A witness's snapshot contains no state."""
     world = World(3, options=Options(witnesses=1))
     world.run(5000 * MS, until=world.leader)
     for number in range(60):
@@ -119,7 +123,7 @@ def test_a_witness_starts_again_from_a_snapshot() -> None:
     assert len(witness.node.members[GROUP].store) == 0
 
 
-def test_members_who_do_not_trust_each_other_give_the_state_to_one_who_was_away() -> None:
+def test_pbft_member_catches_up_by_state_transfer() -> None:
     world = DoubtingWorld(1, nodes=4, liars=0)
     world.run(5000 * MS, until=world.leader)
     ask(world, Put(b"k", b"1"))
@@ -133,7 +137,7 @@ def test_members_who_do_not_trust_each_other_give_the_state_to_one_who_was_away(
     assert len(machine.node.members[GROUP].store) == 41
 
 
-def test_a_new_member_learns_and_then_votes_and_one_that_leaves_is_not_needed() -> None:
+def test_member_joins_as_learner_and_removed_member_is_not_needed() -> None:
     world = quiet("members")
     for number in range(60):  # so that it needs a snapshot
         ask(world, Put(b"%d" % number, b"x" * 100))
@@ -154,7 +158,7 @@ def test_a_new_member_learns_and_then_votes_and_one_that_leaves_is_not_needed() 
     assert isinstance(change(world, Members(voters), follower(world))[0], Refusal)
 
 
-def test_a_member_that_was_taken_out_does_not_come_back_by_itself() -> None:
+def test_removed_member_does_not_rejoin_automatically() -> None:
     world = quiet("taken out")
     ask(world, Put(b"k", b"1"))
     leaves = follower(world)
@@ -166,10 +170,10 @@ def test_a_member_that_was_taken_out_does_not_come_back_by_itself() -> None:
     assert leader.strategy.audit().members == Members(voters)
 
 
-def test_one_that_began_with_the_others_and_was_told_to_join_learns_that_it_votes() -> None:
-    """Who mistakes `join` for `init` on one of three must not be left with a member that never leads."""
+def test_initial_member_started_as_joining_becomes_a_voter() -> None:
+    """Using `join` instead of `init` on one of three members must not leave it unable to lead."""
     world = World(3)
-    world.machines[3].crash()  # before it said a word
+    world.machines[3].crash()  # before it has sent anything
     world.machines[3] = machine = Machine(world, 3, is_joining=True)
     groups, world.groups = world.groups, {GROUP: Members((1, 2))}
     machine.start()
@@ -181,30 +185,30 @@ def test_one_that_began_with_the_others_and_was_told_to_join_learns_that_it_vote
     assert leading(world) is machine
 
 
-def test_without_a_leader_people_are_told_what_is_missing() -> None:
+def test_rejection_without_leader_explains_the_missing_quorum() -> None:
     world = quiet("alone")
     machine = leading(world)
     for other in world.machines.values():
         if other is not machine:
             other.crash()
     world.run(3000 * MS)
-    missing = "nobody leads now: more than half of the members must reach each other"
+    missing = "there is no leader: more than half of the members must be able to reach each other"
     assert read(world, machine) == [Refusal(missing)]
     assert change(world, Transfer(2), machine) == [Refusal(missing)]
-    answers: list[Answer] = []
+    responses: list[Answer] = []
     assert machine.node is not None
-    machine.node.members[GROUP].ask(Put(b"k", b"1"), answers.append, 0, until_ns=1000 * MS)
-    assert answers == [Refusal(missing)]
+    machine.node.members[GROUP].ask(Put(b"k", b"1"), responses.append, 0, until_ns=1000 * MS)
+    assert responses == [Refusal(missing)]
 
 
-def test_the_lead_is_handed_over() -> None:
+def test_leadership_transfer() -> None:
     world = quiet("transfer")
     to = follower(world)
     change(world, Transfer(to.number), leading(world))
     assert leading(world) is to
 
 
-def test_a_member_that_lost_a_part_of_its_log_gets_it_again_before_it_votes(
+def test_member_refetches_lost_entries_before_voting(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     world = quiet("spoiled")
@@ -226,8 +230,8 @@ def test_a_member_that_lost_a_part_of_its_log_gets_it_again_before_it_votes(
     assert member.store.get(b"k") is not None
 
 
-def test_a_member_that_lost_what_it_promised_never_starts_again() -> None:
-    """The record of its vote is spoiled, and later ones are sound."""
+def test_member_that_lost_its_vote_record_never_restarts() -> None:
+    """The vote record is corrupt, and later records are intact."""
     world = quiet("lost")
     machine = follower(world)
     for number in range(5):
@@ -236,15 +240,15 @@ def test_a_member_that_lost_what_it_promised_never_starts_again() -> None:
     path = min(path for path in machine.disk.entries if path.suffix == ".log")
     content = machine.disk.entries[path].content
     promise = msgspec.msgpack.encode(Promise(leading(world).number))
-    for place in [place for place in range(len(content)) if content.startswith(promise, place)]:
-        spoil(machine, place)
+    for offset in [offset for offset in range(len(content)) if content.startswith(promise, offset)]:
+        spoil(machine, offset)
     machine.start()
     assert machine.node is None
     assert "remove it from the cluster and add it as a new member" in machine.lost
 
 
-def test_an_older_promise_does_not_stand_for_the_one_that_is_lost() -> None:
-    """Else it could vote twice in the term between them."""
+def test_older_promise_does_not_replace_a_lost_one() -> None:
+    """Otherwise the member could vote twice in one term."""
     world = quiet("older promise")
     machine = follower(world)
     world.run(200 * MS)
@@ -261,23 +265,23 @@ def test_an_older_promise_does_not_stand_for_the_one_that_is_lost() -> None:
     spoil(machine, machine.disk.entries[min(machine.disk.entries)].content.index(newest))
     machine.start()
     assert machine.node is None
-    assert "is lost with it; remove it from the cluster" in machine.lost
+    assert "is lost; remove it from the cluster" in machine.lost
 
 
-def test_a_client_that_nobody_answers_is_told_so_in_time() -> None:
+def test_pbft_client_request_times_out() -> None:
     world = DoubtingWorld(1, nodes=4, liars=0)
     machine = world.machines[1]
     assert machine.node is not None
     doubts = machine.node.members[GROUP].doubts
     assert doubts is not None
-    answers: list[bytes | str] = []
-    doubts._waiting[7, 1] = (machine.now_ns() + 50 * MS, answers.append)
+    responses: list[bytes | str] = []
+    doubts._waiting[7, 1] = (machine.now_ns() + 50 * MS, responses.append)
     world.run(1000 * MS)
-    assert answers == ["no answer in time"]
+    assert responses == ["request timed out"]
 
 
-def test_a_log_that_makes_no_sense_is_not_taken_for_one_that_lost_something() -> None:
-    """Such as one that another program wrote."""
+def test_inconsistent_log_is_not_treated_as_data_loss() -> None:
+    """For example, a log written by another program."""
     world = quiet("strange")
     machine = follower(world)
     world.run(200 * MS)
@@ -294,7 +298,7 @@ def test_a_log_that_makes_no_sense_is_not_taken_for_one_that_lost_something() ->
 
 
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
-def test_what_ends_late_for_a_member_that_is_gone_changes_nothing(algorithm: str) -> None:
+def test_late_completion_for_unknown_member_is_ignored(algorithm: str) -> None:
     world = World(1, algorithm=ALGORITHMS[algorithm](Options()))
     world.run(5000 * MS, until=world.leader)
     for machine in world.machines.values():
@@ -312,7 +316,7 @@ def test_what_ends_late_for_a_member_that_is_gone_changes_nothing(algorithm: str
 
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
 @pytest.mark.parametrize("missed", [3, 25, 55], ids=["from memory", "from the log", "by a snapshot"])
-def test_whoever_was_away_gets_what_it_missed(algorithm: str, missed: int) -> None:
+def test_restarted_member_catches_up(algorithm: str, missed: int) -> None:
     world = World(1, algorithm=ALGORITHMS[algorithm](Options()))
     world.run(5000 * MS, until=world.leader)
     ask(world, Put(b"k", b"before"))
@@ -326,8 +330,8 @@ def test_whoever_was_away_gets_what_it_missed(algorithm: str, missed: int) -> No
     assert len(machine.node.members[GROUP].store) == missed + 1
 
 
-def test_paxos_members_change_once_the_last_change_holds() -> None:
-    """It is decided a window before that."""
+def test_paxos_membership_change_waits_for_the_previous_one() -> None:
+    """A change is decided one window before it takes effect."""
     world = World(1, algorithm=ALGORITHMS["paxos"](Options()))
     world.run(5000 * MS, until=world.leader)
     ask(world, Put(b"k", b"1"))
@@ -338,7 +342,7 @@ def test_paxos_members_change_once_the_last_change_holds() -> None:
     member.change(Members(others), lambda _: None, machine.now_ns(), until_ns=machine.now_ns() + 1000 * MS)
     world.run(1000 * MS, until=lambda: member.strategy.audit().members == Members(others))
     assert change(world, Members((1, 2, 3)), machine) == [
-        Refusal("another change is under way", machine.number)
+        Refusal("another membership change is in progress", machine.number)
     ]
     assert isinstance(change(world, Members((1, 2, 3)), machine)[0], Outcome)
 
@@ -358,7 +362,7 @@ def test_a_snapshot_that_cannot_be_sent_yet_is_sent_later(monkeypatch: pytest.Mo
     assert sent == [to]
 
 
-def test_a_log_that_grows_large_is_replaced_by_a_snapshot_though_entries_are_few() -> None:
+def test_large_log_with_few_entries_triggers_a_snapshot() -> None:
     world = quiet("large")
     for number in range(20):
         ask(world, Put(b"%d" % number, b"x" * 1000))
@@ -366,7 +370,7 @@ def test_a_log_that_grows_large_is_replaced_by_a_snapshot_though_entries_are_few
     assert any(path.suffix == ".snapshot" for path in leading(world).disk.entries)
 
 
-def test_words_that_only_members_say_who_do_not_trust_each_other_are_left() -> None:
+def test_raft_member_ignores_pbft_state_transfer_messages() -> None:
     world = quiet("parts")
     machine = leading(world)
     assert machine.node is not None
@@ -376,21 +380,21 @@ def test_words_that_only_members_say_who_do_not_trust_each_other_are_left() -> N
 
 
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
-def test_a_member_that_is_off_cannot_take_over_and_holds_nobody_up(algorithm: str) -> None:
+def test_transfer_to_stopped_member_does_not_block_writes(algorithm: str) -> None:
     world = World(1, algorithm=ALGORITHMS[algorithm](Options()))
     world.run(5000 * MS, until=world.leader)
     ask(world, Put(b"k", b"1"))
     to = follower(world)
     to.crash()
-    ask(world, Put(b"k", b"2"))  # which it has not
+    ask(world, Put(b"k", b"2"))  # an entry that the target lacks
     change(world, Transfer(to.number), leading(world))
     world.run(1000 * MS)
     ask(world, Put(b"k", b"3"))
 
 
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
-def test_whoever_was_away_learns_who_takes_part_now(algorithm: str) -> None:
-    """From a snapshot: the entry that changed it is gone."""
+def test_restarted_member_learns_the_current_membership(algorithm: str) -> None:
+    """It must come from a snapshot, because the entry has been compacted."""
     world = World(1, algorithm=ALGORITHMS[algorithm](Options()), options=Options(nodes=5))
     world.run(5000 * MS, until=world.leader)
     ask(world, Put(b"k", b"before"))
@@ -422,10 +426,10 @@ def test_one_snapshot_is_taken_at_a_time() -> None:
 
 
 def test_one_seed_decides_everything() -> None:
-    """Also in another process, whose sets have another order."""
+    """A run is reproducible, also in a process with a different hash seed."""
     code = "from tests.simulation.campaign import ALGORITHMS, run_seed; print(run_seed(4, steps=600))"
     root = Path(__file__).parents[2]
-    told = {
+    outputs = {
         subprocess.run(
             [sys.executable, "-c", code],
             cwd=root,
@@ -436,10 +440,10 @@ def test_one_seed_decides_everything() -> None:
         ).stdout
         for order in ("1", "2")
     }
-    assert told == {f"{run_seed(4, steps=600)}\n"}
+    assert outputs == {f"{run_seed(4, steps=600)}\n"}
 
 
-def test_a_member_without_its_snapshots_does_not_go_on_from_nothing() -> None:
+def test_member_with_missing_snapshots_does_not_start() -> None:
     world = quiet("no snapshot")
     for number in range(120):
         ask(world, Put(b"k", b"%d" % number + b"." * 100))
@@ -450,4 +454,4 @@ def test_a_member_without_its_snapshots_does_not_go_on_from_nothing() -> None:
     disk.entries = {path: inode for path, inode in disk.entries.items() if path.suffix != ".snapshot"}
     disk.durable_entries = dict(disk.entries)
     machine.start()
-    assert "no snapshot has what was before it; remove it from the cluster" in machine.lost
+    assert "no snapshot covers the earlier entries; remove it from the cluster" in machine.lost

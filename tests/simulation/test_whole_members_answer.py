@@ -1,4 +1,4 @@
-"""Whoever asks a whole member hears what became of it, soon, whoever leads and however members agree."""
+"""A complete member responds promptly to every request, with any leader and algorithm."""
 
 from __future__ import annotations
 
@@ -25,22 +25,24 @@ from tests.simulation.world import GROUP, World
 
 @pytest.fixture(params=[quiet, doubting], ids=["trusting", "doubting"])
 def world(request: pytest.FixtureRequest) -> World:
-    begin: Callable[[str], World] = request.param
-    return begin("answers")
+    make_world: Callable[[str], World] = request.param
+    return make_world("answers")
 
 
 def put(machine: Machine, *, for_ms: int = 60_000) -> list[Answer]:
-    """Without waiting for the answer."""
-    answers: list[Answer] = []
+    """Send a write without waiting for the response."""
+    responses: list[Answer] = []
     now_ns = machine.now_ns()
     machine.do(
-        lambda: member_of(machine).ask(Put(b"k", b"1"), answers.append, now_ns, until_ns=now_ns + for_ms * MS)
+        lambda: member_of(machine).ask(
+            Put(b"k", b"1"), responses.append, now_ns, until_ns=now_ns + for_ms * MS
+        )
     )
     machine.wake()
-    return answers
+    return responses
 
 
-def test_what_hangs_on_a_lease_goes_with_it(world: World) -> None:
+def test_keys_are_deleted_when_their_lease_expires(world: World) -> None:
     lease = ask(world, Grant(1000)).revision
     ask(world, Put(b"k", b"1", lease=lease))
     world.run(800 * MS)
@@ -51,62 +53,64 @@ def test_what_hangs_on_a_lease_goes_with_it(world: World) -> None:
     )
 
 
-def test_whoever_waits_for_a_leader_that_is_gone_is_told_as_soon_as_another_leads() -> None:
+def test_pending_request_fails_as_soon_as_a_new_leader_is_elected() -> None:
     world = quiet("gone")
     ask(world, Put(b"k", b"0"))
-    gone = leading(world)
-    others = [machine for machine in world.machines.values() if machine is not gone]
-    gone.crash()
+    old_leader = leading(world)
+    others = [machine for machine in world.machines.values() if machine is not old_leader]
+    old_leader.crash()
     waiting = [put(machine) for machine in others]
     world.run(3000 * MS)
-    assert waiting == [[Unknown(f"member {gone.number} leads no more")]] * 2
+    assert waiting == [[Unknown(f"member {old_leader.number} is no longer the leader")]] * 2
 
 
-def test_members_that_ask_for_themselves_need_no_leader_to_begin_with() -> None:
+def test_pbft_accepts_requests_without_a_leader() -> None:
     world = doubting("")
     ask(world, Put(b"k", b"0"))
     for machine in world.machines.values():
         machine.do(lambda: member_of(machine).strategy._era.want_view(2))  # noqa: B023 - now
         machine.pump()
         assert member_of(machine).leader == NOBODY
-    answers = put(machine)
+    responses = put(machine)
     world.run(1000 * MS)
-    assert isinstance(answers[0], Outcome)
-    others = [put(one) for one in world.machines.values()]
+    assert isinstance(responses[0], Outcome)
+    others = [put(peer) for peer in world.machines.values()]
     world.run(300 * MS)
-    assert all(isinstance(told[0], Outcome) for told in others), "each hands it in itself"
+    assert all(isinstance(responses[0], Outcome) for responses in others), "each hands it in itself"
 
 
-def test_a_snapshot_that_is_wanted_is_there_when_it_is_said(world: World) -> None:
+def test_snapshot_exists_when_its_callback_runs(world: World) -> None:
     ask(world, Put(b"k", b"1"))
     machine = leading(world)
-    found: list[bytes | None] = []
+    snapshots: list[bytes | None] = []
     node = machine.node
     assert node is not None
-    machine.do(lambda: member_of(machine).take_snapshot(lambda: found.append(node.snapshots.newest(GROUP))))
+    machine.do(
+        lambda: member_of(machine).take_snapshot(lambda: snapshots.append(node.snapshots.newest(GROUP)))
+    )
     world.run(1000 * MS)
-    assert len(found) == 1
-    assert found[0] is not None
+    assert len(snapshots) == 1
+    assert snapshots[0] is not None
 
 
-def test_a_read_is_answered_once_it_shows_all_that_was_written(world: World) -> None:
+def test_read_completes_after_earlier_writes_are_applied(world: World) -> None:
     ask(world, Put(b"k", b"1"))
-    told: list[object] = []
+    responses: list[object] = []
     for machine in world.machines.values():
         member, now_ns = member_of(machine), machine.now_ns()
         machine.do(
             lambda: member.read(  # noqa: B023 - now
-                lambda answer: told.append((answer, member.store.get(b"k") is not None)),  # noqa: B023
+                lambda answer: responses.append((answer, member.store.get(b"k") is not None)),  # noqa: B023
                 now_ns,  # noqa: B023
                 until_ns=now_ns + 2000 * MS,  # noqa: B023
             )
         )
         machine.wake()
         world.run(1000 * MS)
-    assert told == [(None, True)] * len(world.machines)
+    assert responses == [(None, True)] * len(world.machines)
 
 
-def test_a_state_that_nobody_vouches_for_is_not_taken_over() -> None:
+def test_unattested_snapshot_is_not_installed() -> None:
     world = doubting("")
     ask(world, Put(b"k", b"1"))
     machine = leading(world)
@@ -116,8 +120,8 @@ def test_a_state_that_nobody_vouches_for_is_not_taken_over() -> None:
     assert member_of(machine).store.applied < 99
 
 
-def test_a_member_that_starts_again_says_which_state_it_has() -> None:
-    """Others may have waited for its word, and it may give its state to many, one after the other."""
+def test_restarted_member_announces_its_checkpoint() -> None:
+    """Others may be waiting for its checkpoint, and it can send its state repeatedly."""
     world = doubting("")
     ask(world, Put(b"k", b"1"))
     machine = leading(world)
@@ -133,29 +137,32 @@ def test_a_member_that_starts_again_says_which_state_it_has() -> None:
         assert not era.keeping._sending
 
 
-def test_a_client_that_signs_hears_from_each_member() -> None:
+def test_signed_request_gets_a_reply_from_every_member() -> None:
     world = doubting("")
     keys = ToyKeys(CLIENT, world.algorithm.made)  # type: ignore[attr-defined]  # it is a toy
     request = signed(Request(CLIENT, 1, (ENCODER.encode(Put(b"k", b"1")),)), keys)
-    answers: list[bytes | str] = []
+    responses: list[bytes | str] = []
     for machine in world.machines.values():
         doubts = member_of(machine).doubts
         assert doubts is not None
-        machine.do(lambda: doubts.submit(ENCODER.encode(request), answers.append, machine.now_ns()))  # noqa: B023 - now
+        # now
+        machine.do(lambda: doubts.submit(ENCODER.encode(request), responses.append, machine.now_ns()))  # noqa: B023
         machine.wake()
     world.run(2000 * MS)
-    replies = [msgspec.msgpack.decode(answer, type=Reply) for answer in answers if isinstance(answer, bytes)]
+    replies = [
+        msgspec.msgpack.decode(response, type=Reply) for response in responses if isinstance(response, bytes)
+    ]
     assert {reply.member for reply in replies} == set(world.machines)
-    told = {msgspec.msgpack.decode(reply.result, type=Told) for reply in replies}
-    assert [one.outcome.count for one in told] == [1]
+    results = {msgspec.msgpack.decode(reply.result, type=Told) for reply in replies}
+    assert [result.outcome.count for result in results] == [1]
 
 
-def test_members_that_compare_their_states_save_them_together() -> None:
+def test_pbft_members_take_identical_snapshots() -> None:
     world = doubting("")
     ask(world, Put(b"k", b"1"))
     machine = leading(world)
     machine.do(member_of(machine).take_snapshot)
     world.run(1000 * MS)
-    saved = {one.node.snapshots.newest(GROUP) for one in world.machines.values() if one.node is not None}
+    saved = {peer.node.snapshots.newest(GROUP) for peer in world.machines.values() if peer.node is not None}
     assert len(saved) == 1
     assert None not in saved

@@ -1,7 +1,7 @@
-"""Whole members on a network, disks and clocks that fail: one seed decides everything.
+"""Deterministic simulation of complete members on a faulty network, disks and clocks.
 
-What runs is what ships, over a file system in memory that forgets what was not synced, tears writes and rots.
-Only threads, sockets and clocks are played.
+Production code runs on an in-memory file system that loses unsynced data, tears writes and flips bits. Only
+threads, sockets and clocks are simulated.
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ from tests.simulation.algorithms import LAWS
 from tests.simulation.machine import MS, Machine
 
 GROUP = 1
-LOOK_AT_DISKS_EVERY = 8  # decided entries: reading logs takes time
+LOOK_AT_DISKS_EVERY = 8  # in committed entries; reading logs is slow
 
 
 def raft(**settings: Any) -> Algorithm:
-    """Quick and small, so that every limit is met."""
+    """Return Raft with short timeouts and small limits, so that every limit is reached."""
     fast = {"heartbeat_ns": 100 * MS, "election_ns": 300 * MS, "message_bytes": 600, "in_flight_max": 4,
             "memory_bytes": 3000}  # fmt: skip
     return RaftAlgorithm(Settings(**(fast | settings)))
 
 
 class Options(msgspec.Struct):
-    """What there is and what may happen; a failure prints them."""
+    """Cluster size and fault parameters, printed on failure."""
 
     nodes: int = 3
     groups: int = 1
-    witnesses: int = 0  # of the nodes
+    witnesses: int = 0  # included in `nodes`
     lease_reads: bool = False
-    value_bytes: int = 0  # of written values, besides what tells them apart
+    value_bytes: int = 0  # maximum padding of written values
     loss: float = 0.0
     duplicate: float = 0.0
     delay_ms: int = 5
@@ -50,7 +50,7 @@ class Options(msgspec.Struct):
 
 
 class World:
-    """Time, the network, and what must always be true."""
+    """Simulated time and network, with invariant checks."""
 
     def __init__(
         self, seed: int, *, algorithm: Algorithm | None = None, options: Options | None = None
@@ -88,7 +88,7 @@ class World:
         heapq.heappush(self._events, (self.now_ns + delay_ns, self._count, call))
 
     def run(self, for_ns: int, *, until: Callable[[], object] = lambda: False) -> None:
-        """Let things happen."""
+        """Advance the simulation by `for_ns`, or until `until` returns true."""
         until_ns = self.now_ns + for_ns
         while not until():
             ticks = [due for machine in self.machines.values() if (due := machine.tick()) is not None]
@@ -135,10 +135,10 @@ class World:
         if machine is not None:
             machine.do(receive)
 
-    # What must always be true
+    # Invariants
 
     def watch(self, machine: Machine, group: GroupId, member: Member) -> None:
-        """Equal states after equal entries, on every member, whenever."""
+        """Check that all members have the same state after the same entry."""
 
         def applied(index: int) -> None:
             if machine.number not in member.strategy.audit().members.witnesses:
@@ -148,16 +148,16 @@ class World:
                         f"member {machine.number} has another state after entry {index}"
                     )
 
-        def told(event: Event) -> None:
+        def on_event(event: Event) -> None:
             self.healed += isinstance(event, Healed)
 
         member.on_applied = applied
-        member.on_event = told
+        member.on_event = on_event
 
     def _looking_at_disks(self, group: GroupId) -> Callable[[int, int | None, Members], None]:
-        """What is decided is on the disks of a quorum; one that rots may lack it."""
+        """Return a check that committed entries are durable on a quorum. A corrupted disk is exempt."""
 
-        def look(index: int, term: int | None, members: Members) -> None:
+        def check(index: int, term: int | None, members: Members) -> None:
             self._decided += 1
             if self._decided % self.looks_every:
                 return
@@ -171,14 +171,14 @@ class World:
                     f"entry {index} is decided, and durable only on {sorted(holders)}"
                 )
 
-        return look
+        return check
 
     def leader(self, group: GroupId = GROUP) -> Member | None:
-        """Of the highest term."""
-        found = [
+        """Return the leader with the highest term."""
+        members = [
             machine.node.members[group] for machine in self.machines.values() if machine.node is not None
         ]
-        leading = [member for member in found if member.strategy.audit().role == "leader"]
+        leading = [member for member in members if member.strategy.audit().role == "leader"]
         return max(leading, key=lambda member: member.strategy.audit().term, default=None)
 
 

@@ -1,4 +1,4 @@
-"""A site on a CAN bus between processes."""
+"""A site on an inter-process CAN bus."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 
 def site(channel: str, devices: dict[str, Any], *, broker: int | None = None, **link: Any) -> dict[str, Any]:
-    """One bus; everything it shows goes to the broker."""
+    """Return a configuration with one bus whose values are all published to the broker."""
     config: dict[str, Any] = {
         "version": 1,
         "gateway": {"name": "gw"},

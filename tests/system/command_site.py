@@ -23,13 +23,13 @@ WRITABLE: dict[str, Any] = {
 
 
 def site(plant: Plant, port: int, **link: Any) -> dict[str, Any]:
-    """One device that takes commands, under a time to live and without one."""
+    """Return a configuration with one device that accepts commands, with and without a TTL."""
     rule = {"uplink": "broker", "match": "*/*", "topic": "plant/{device}/{tag}/set"}
     return {
         "version": 1,
         "gateway": {"name": "gw"},
         "http": {"listen": "127.0.0.1:0"},
-        "journal": {"commit": "1ms"},  # a stop then waits for nothing but the command itself
+        "journal": {"commit": "1ms"},  # so that shutdown only waits for the command itself
         "links": {
             "plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}", "timeout": ANSWERS_WITHIN,
                     "reconnect": {"min": "50ms", "max": "200ms"}, **link},
@@ -52,6 +52,6 @@ def site(plant: Plant, port: int, **link: Any) -> dict[str, Any]:
 
 
 def await_values(gateway: Gateway) -> None:
-    """The device is read and the broker has the subscription."""
+    """Wait until the device has been read and the broker has the subscription."""
     gateway.await_connected()
     until(lambda: gateway.points()["d1/sp"]["quality"] == "good", "the device to be read")

@@ -1,4 +1,4 @@
-"""What system tests are given: servers on a thread, gateways that are ended, logs without tracebacks."""
+"""Fixtures for system tests: background servers, and gateways that are stopped and checked for tracebacks."""
 
 from __future__ import annotations
 
@@ -16,32 +16,35 @@ from tests.system.waiting import Background
 
 @pytest.fixture
 def background() -> Iterator[Background]:
-    """An event loop beside the test."""
-    made = Background()
-    yield made
-    made.close()
+    """An event loop in a background thread."""
+    loop = Background()
+    yield loop
+    loop.close()
 
 
 @pytest.fixture
 def plant(background: Background) -> Iterator[Plant]:
-    """A plant of one unit that listens."""
-    made = Plant(background)
-    made.start()
-    yield made
-    made.stop()
+    """A running plant with one unit."""
+    server = Plant(background)
+    server.start()
+    yield server
+    server.stop()
 
 
 @pytest.fixture
 def make_gateway(tmp_path: Path) -> Iterator[Callable[..., Gateway]]:
-    """Makes gateways; ends them, which looks for patients in what they wrote, and looks for tracebacks."""
-    made: list[Gateway] = []
+    """A gateway factory.
+
+    Teardown kills the gateways and checks their output for patient data and tracebacks.
+    """
+    gateways: list[Gateway] = []
 
     def make(config: dict[str, Any] | None = None, *, name: str = "gateway", **options: Any) -> Gateway:
-        made.append(Gateway(tmp_path / name, config, **options))
-        return made[-1]
+        gateways.append(Gateway(tmp_path / name, config, **options))
+        return gateways[-1]
 
     yield make
-    with ExitStack() as ends:  # all of them, also where one has told too much
-        for gateway in made:
+    with ExitStack() as ends:  # kill all of them, even if one has leaked patient data
+        for gateway in gateways:
             ends.callback(gateway.kill)
-    no_tracebacks(made)
+    no_tracebacks(gateways)

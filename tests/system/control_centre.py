@@ -1,4 +1,4 @@
-"""c104 as a control centre or as a station, in a process of its own, and what it was told."""
+"""Run c104 as a control centre or station in a subprocess, and record what it receives."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PEER: Final = Path(__file__).parents[1] / "drivers" / "iec104" / "c104_peer.py"
 
 
 class Peer104:
-    """`c104_peer.py ROLE PORT`, or another `program`: orders go in, lines of JSON come out."""
+    """Runs `c104_peer.py ROLE PORT` or another `program`, which reads commands and prints JSON lines."""
 
     def __init__(self, role: str, port: int, *more: str, program: Path = PEER) -> None:
         self.said: Final[list[dict[str, Any]]] = []
@@ -36,14 +36,14 @@ class Peer104:
         for line in self._process.stdout:
             self.said.append(json.loads(line))
 
-    def tell(self, words: str) -> None:
-        """Give an order."""
+    def tell(self, command: str) -> None:
+        """Send a command."""
         assert self._process.stdin is not None
-        self._process.stdin.write(f"{words}\n".encode())
+        self._process.stdin.write(f"{command}\n".encode())
         self._process.stdin.flush()
 
     def close(self) -> None:
-        """End it."""
+        """Kill the process."""
         self._process.kill()
         self._process.wait()
         for pipe in (self._process.stdin, self._process.stdout):
@@ -53,14 +53,14 @@ class Peer104:
 
 
 class StationOf104(Peer104):
-    """A station with a point of every type at 1000 + its number, and commands at 2000 + theirs."""
+    """A station with a point of every type at 1000 + type ID, and commands at 2000 + type ID."""
 
     def __init__(self, port: int) -> None:
         super().__init__("server", port)
 
     def commands(self, address: int) -> list[dict[str, Any]]:
-        """What it was commanded at an address, in order."""
-        return [one for one in list(self.said) if one.get("address") == address and "command" in one]
+        """Return the commands received at an address, in order."""
+        return [event for event in list(self.said) if event.get("address") == address and "command" in event]
 
 
 class ControlCentre(Peer104):
@@ -69,23 +69,23 @@ class ControlCentre(Peer104):
     def __init__(self, port: int) -> None:
         super().__init__("client", port)
 
-    def order(self, words: str) -> bool:
-        """Give an order and wait for how it went."""
-        begin = len(self.said)
-        self.tell(words)
-        found: list[dict[str, Any]] = []
+    def order(self, command: str) -> bool:
+        """Send a command and return whether it succeeded."""
+        start = len(self.said)
+        self.tell(command)
+        results: list[dict[str, Any]] = []
 
         def is_done() -> bool:
-            found[:] = [one for one in self.said[begin:] if one.get("order") == words]
-            return bool(found)
+            results[:] = [event for event in self.said[start:] if event.get("order") == command]
+            return bool(results)
 
-        until(is_done, f"c104 has done {words}")
-        return bool(found[0]["done"])
+        until(is_done, f"c104 has done {command}")
+        return bool(results[0]["done"])
 
     def values(self, address: int, *, cause: int | None = None) -> list[dict[str, Any]]:
-        """What was told of an object, in order."""
+        """Return the values received for an object, in order."""
         return [
-            one
-            for one in list(self.said)
-            if one.get("address") == address and "value" in one and cause in (None, one["cause"])
+            event
+            for event in list(self.said)
+            if event.get("address") == address and "value" in event and cause in (None, event["cause"])
         ]

@@ -1,4 +1,4 @@
-"""A site under load, and an account of every value that it delivered."""
+"""A site under load, and checks of every value that it delivers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.system.process import Stored
 
 
 def site(plant: Plant, broker_port: int, **changes: Any) -> dict[str, Any]:
-    """Devices of one plant to one broker, every scan a message."""
+    """Return a configuration that publishes every scan of a plant's devices to one broker."""
     config: dict[str, Any] = {
         "version": 1,
         "gateway": {"name": "gw", "site": "test"},
@@ -40,7 +40,7 @@ def site(plant: Plant, broker_port: int, **changes: Any) -> dict[str, Any]:
 
 
 class Account(NamedTuple):
-    """What a listener heard, by (topic, epoch, seq, part)."""
+    """The messages that a listener received, by (topic, epoch, seq, part)."""
 
     payloads: dict[tuple[str, int, int, int], bytes]
     duplicates: int
@@ -48,53 +48,56 @@ class Account(NamedTuple):
 
 
 def account(listener: Listener, *, in_order: bool) -> Account:
-    """Duplicates counted; fails where one says something else, or where a device's order is broken."""
+    """Collect messages and count duplicates.
+
+    Fail if a duplicate differs or a device's messages are out of order.
+    """
     payloads: dict[tuple[str, int, int, int], bytes] = {}
     newest: dict[str, tuple[int, int, int]] = {}
-    duplicates = heard = 0
-    for one in tuple(listener.heard):
-        if not one.topic.startswith("plant/"):
+    duplicates = received = 0
+    for message in tuple(listener.heard):
+        if not message.topic.startswith("plant/"):
             continue
-        heard += 1
-        said = one.json
-        key = (one.topic, said["e"], said["n"], said.get("p", 0))
+        received += 1
+        body = message.json
+        key = (message.topic, body["e"], body["n"], body.get("p", 0))
         if key in payloads:
-            assert payloads[key] == one.payload, f"{key} came twice and says different things"
+            assert payloads[key] == message.payload, f"{key} came twice and says different things"
             duplicates += 1
             continue
-        payloads[key] = one.payload
+        payloads[key] = message.payload
         if in_order:
-            before = newest.get(one.topic, (0, 0, 0))
-            assert key[1:] > before, f"{one.topic}: {key[1:]} came first after {before}"
-            newest[one.topic] = key[1:]
-    return Account(payloads, duplicates, heard)
+            before = newest.get(message.topic, (0, 0, 0))
+            assert key[1:] > before, f"{message.topic}: {key[1:]} came first after {before}"
+            newest[message.topic] = key[1:]
+    return Account(payloads, duplicates, received)
 
 
-def check_against(records: list[Stored], found: Account, plant: Plant) -> int:
-    """Every committed record was heard, and says what the plant served; how many there are."""
+def check_against(records: list[Stored], delivered: Account, plant: Plant) -> int:
+    """Check that every committed record arrived with the plant's values, and return their number."""
     missing = []
     for record in records:
         device = record.batch.layout.device
         key = (f"plant/{device}", record.epoch, record.seq, 0)
-        payload = found.payloads.get(key)
+        payload = delivered.payloads.get(key)
         if payload is None:
             missing.append(key)
     assert not missing, (
         f"{len(missing)} of {len(records)} committed records never arrived: {missing[:5]} … {missing[-5:]}"
     )
-    check_values(found, plant)
+    check_values(delivered, plant)
     return len(records)
 
 
-def check_values(found: Account, plant: Plant) -> None:
-    """Each good row is one the plant served; a row without values says that it is bad."""
-    for (topic, *_), payload in found.payloads.items():
-        said = msgspec.json.decode(payload)
+def check_values(delivered: Account, plant: Plant) -> None:
+    """Check that each good row was served by the plant and that rows without values have bad quality."""
+    for (topic, *_), payload in delivered.payloads.items():
+        body = msgspec.json.decode(payload)
         device = topic.rpartition("/")[2]
         unit = int(device[1:])
-        if "q" in said:
-            assert set(said["q"]) == set(said["v"]), said
-            assert all(value is None for value in said["v"].values()), said
+        if "q" in body:
+            assert set(body["q"]) == set(body["v"]), body
+            assert all(value is None for value in body["v"].values()), body
             continue
-        assert len(said["v"]) == VALUES + 1
-        assert not wrong_values(device, said["v"], unit=unit, served=plant.counts[unit])
+        assert len(body["v"]) == VALUES + 1
+        assert not wrong_values(device, body["v"], unit=unit, served=plant.counts[unit])

@@ -1,4 +1,4 @@
-"""opendnp3 as a master, in a process of its own, and what it was told."""
+"""Run opendnp3 as a master in a subprocess, and record what it receives."""
 
 from __future__ import annotations
 
@@ -13,34 +13,38 @@ PROGRAM: Final = Path(__file__).parents[1] / "drivers" / "dnp3" / "opendnp3_peer
 
 
 class Dnp3Master(Peer104):
-    """Starts up by itself: disables unsolicited responses, reads everything, sets the clock, enables them."""
+    """A master that on startup disables unsolicited responses, reads everything, sets the clock and
+    re-enables them.
+    """
 
-    def __init__(self, port: int, way: str = "tcp", *, address: int = 1, outstation: int = 10) -> None:
+    def __init__(self, port: int, transport: str = "tcp", *, address: int = 1, outstation: int = 10) -> None:
         require("opendnp3")
-        super().__init__("master", port, way, f"{address}/{outstation}", program=PROGRAM)
+        super().__init__("master", port, transport, f"{address}/{outstation}", program=PROGRAM)
 
-    def order(self, words: str) -> dict[str, Any]:
-        """Give an order and wait for how it went."""
-        begin = len(self.said)
-        self.tell(words)
+    def order(self, command: str) -> dict[str, Any]:
+        """Send a command and return its result."""
+        start = len(self.said)
+        self.tell(command)
 
-        def found() -> list[dict[str, Any]]:
-            return [one for one in self.said[begin:] if one.get("done") == words]
+        def results() -> list[dict[str, Any]]:
+            return [event for event in self.said[start:] if event.get("done") == command]
 
-        return until(found, f"opendnp3 has done {words}")[0]
+        return until(results, f"opendnp3 has done {command}")[0]
 
     def values(self, kind: str, index: int, *, is_event: bool | None = None) -> list[Any]:
-        """What was told of a point, in order."""
+        """Return the values received for a point, in order."""
         return [
-            one["is_"]
-            for one in list(self.said)
-            if one.get("value") == kind and one["index"] == index and is_event in (None, one["is_event"])
+            event["is_"]
+            for event in list(self.said)
+            if event.get("value") == kind
+            and event["index"] == index
+            and is_event in (None, event["is_event"])
         ]
 
     def indicates(self, octet: int, bit: int) -> bool:
-        """Whether an indication was ever seen: IIN1 or IIN2, and its bit."""
-        return any(one["iin"][octet - 1] >> bit & 1 for one in list(self.said) if "iin" in one)
+        """Return whether a bit of IIN1 or IIN2 was ever set."""
+        return any(event["iin"][octet - 1] >> bit & 1 for event in list(self.said) if "iin" in event)
 
     def has_done(self, task: str) -> bool:
-        """Whether a task of its own was a success."""
+        """Return whether an automatic task succeeded."""
         return {"task": task, "result": "SUCCESS"} in list(self.said)

@@ -22,13 +22,13 @@ PATIENT = "DOE^JANE"
 
 
 def message(kind: str, number: int, size: int = 0) -> bytes:
-    """One that says who the patient is."""
+    """Return an HL7 message that identifies the patient."""
     head = f"MSH|^~\\&|HIS|WARD|LAB|CLINIC|20260101||{kind}|C{number}|P|2.5\rPID|||886420133||{PATIENT}\r"
     return (head + f"NTE|{'x' * size}\r").encode()
 
 
 def site(folder: Path) -> dict[str, Any]:
-    """One source and two destinations, which are there."""
+    """Create the folders and return a configuration with one source and two destinations."""
     for name in ("in", "lab", "archive"):
         (folder / name).mkdir(parents=True)
     source = {"driver": "folder", "path": str(folder / "in"), "type": "hl7v2", "settled": "100ms"}
@@ -50,40 +50,40 @@ def site(folder: Path) -> dict[str, Any]:
 
 
 def drop(folder: Path, name: str, data: bytes) -> None:
-    """As a careful sender does it."""
+    """Write a file atomically."""
     (folder / f".{name}").write_bytes(data)
     (folder / f".{name}").rename(folder / name)
 
 
 def arrived(folder: Path) -> Counter[bytes]:
-    """Whole files by what is in them."""
+    """Count the complete files by content."""
     return Counter(path.read_bytes() for path in folder.iterdir() if path.name[0] != ".")
 
 
-def command(gateway: Gateway, *words: str, code: int = 0) -> str:
-    """What `gateway documents …` printed; never anything of a patient."""
-    done = say("documents", *words, "--state", str(gateway.state))
-    said = done.stdout + done.stderr
-    assert done.returncode == code, said
-    assert "DOE" not in said
-    return said
+def command(gateway: Gateway, *args: str, code: int = 0) -> str:
+    """Run `gateway documents …`, check that it prints no patient data, and return its output."""
+    done = say("documents", *args, "--state", str(gateway.state))
+    output = done.stdout + done.stderr
+    assert done.returncode == code, output
+    assert "DOE" not in output
+    return output
 
 
 FAMILY, GIVEN, BIRTH, STREET = "Quimbleford", "Ottoline", "19310407", "Larkspur"
 PLANTED = re.compile("|".join((FAMILY, GIVEN, NUMBER, BIRTH, STREET)).encode(), re.IGNORECASE)
 
 
-def printed(*words: str | Path) -> bytes:
-    """Everything that a command prints."""
-    done = CliRunner().invoke(cli, [*map(str, words)])
+def printed(*args: str | Path) -> bytes:
+    """Return the output of a command."""
+    done = CliRunner().invoke(cli, [*map(str, args)])
     assert done.exit_code == 0, (done.output, done.exception)
     return done.stdout_bytes + (done.stderr_bytes or b"")
 
 
-def printed_by_process(*words: str | Path) -> bytes:
-    """The same of one that changes its process."""
+def printed_by_process(*args: str | Path) -> bytes:
+    """Return the output of a command that must run in its own process."""
     done = subprocess.run(
-        [sys.executable, "-m", "gateway.cli.main", *map(str, words)],
+        [sys.executable, "-m", "gateway.cli.main", *map(str, args)],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False, cwd=ROOT, timeout=patience(60),
     )  # fmt: skip
     assert done.returncode == 0, done.stdout

@@ -20,7 +20,7 @@ def ask(port: int, ca: Path, method: str, path: str, body: object = None, **head
     fields |= {name.replace("_", "-"): value for name, value in headers.items()}
     try:
         link.request(method, f"/fhir/{path}", None if body is None else json.dumps(body), fields)
-        answer = link.getresponse()
-        return answer.status, json.loads(answer.read())
+        response = link.getresponse()
+        return response.status, json.loads(response.read())
     finally:
         link.close()

@@ -8,14 +8,14 @@ from urllib.parse import quote
 from tests.system.process import Gateway
 
 
-def ask(gateway: Gateway, **words: object) -> list[dict[str, Any]]:
-    """All pages."""
+def ask(gateway: Gateway, **params: object) -> list[dict[str, Any]]:
+    """Return the rows of all pages."""
     rows: list[dict[str, Any]] = []
     while True:
-        query = "&".join(f"{key}={quote(str(text))}" for key, text in words.items())
-        answer = gateway.get(f"/v1/history?{query}")
-        assert answer.code == 200, answer.body
-        rows += answer.json["rows"]
-        if answer.json["after"] is None:
+        query = "&".join(f"{key}={quote(str(text))}" for key, text in params.items())
+        response = gateway.get(f"/v1/history?{query}")
+        assert response.code == 200, response.body
+        rows += response.json["rows"]
+        if response.json["after"] is None:
             return rows
-        words |= {"from": answer.json["from"], "to": answer.json["to"], "after": answer.json["after"]}
+        params |= {"from": response.json["from"], "to": response.json["to"], "after": response.json["after"]}

@@ -14,7 +14,7 @@ STATUS = "gateway/gw/status"
 def site(
     plants: dict[str, Plant], port: int, *, timeout: str = ANSWERS_WITHIN, **changes: Any
 ) -> dict[str, Any]:
-    """One device on each link; every plant is a link."""
+    """Return a configuration with one link and one device per plant."""
     config: dict[str, Any] = {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -41,21 +41,21 @@ def uplink(port: int, **more: Any) -> dict[str, Any]:
 
 
 def new_plant(background: Background) -> Plant:
-    """A plant of one unit that listens."""
+    """Start a plant with one unit."""
     plant = Plant(background)
     plant.start()
     return plant
 
 
 def counts_of(listener: PahoListener, *topics: str) -> list[int]:
-    """The counter of every row heard on one topic after the other, each (epoch, seq) once, in order.
+    """Return the counter of each row received on the topics, in order and deduplicated by (epoch, seq).
 
-    What was sent without an answer comes again, on the topic that it has then.
+    Unacknowledged messages are resent on the topic that is configured at that time.
     """
-    found = {
-        (one.json["e"], one.json["n"]): one.json["v"]
+    rows = {
+        (message.json["e"], message.json["n"]): message.json["v"]
         for topic in topics
-        for one in listener.on(topic)
-        if "q" not in one.json
+        for message in listener.on(topic)
+        if "q" not in message.json
     }
-    return [values["count"] for values in found.values()]
+    return [values["count"] for values in rows.values()]

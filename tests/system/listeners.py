@@ -1,4 +1,4 @@
-"""Subscribers at a broker: by paho, and by our own session where its bytes shall be seen."""
+"""MQTT subscribers for tests: one uses paho, and one uses our own session to exercise its wire format."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.system.waiting import LOOPBACK, READY_S, Background, until
 
 
 class Heard(NamedTuple):
-    """One message as it came."""
+    """A received message."""
 
     topic: str
     payload: bytes
@@ -34,40 +34,43 @@ class Heard(NamedTuple):
 
     @property
     def json(self) -> Any:
-        """The payload as an object."""
+        """The payload decoded as JSON."""
         return msgspec.json.decode(self.payload)
 
 
 class Listener:
-    """Keeps what it hears, in order; a test waits for what it expects."""
+    """Records received messages in order, so that tests can wait for them."""
 
     def __init__(self) -> None:
         self.heard: Final[list[Heard]] = []
 
     def on(self, topic: str) -> list[Heard]:
-        """What came on one topic so far."""
-        return [one for one in tuple(self.heard) if one.topic == topic]
+        """Return the messages received on a topic so far."""
+        return [message for message in tuple(self.heard) if message.topic == topic]
 
-    def wait_for(self, wanted: Callable[[Heard], Any], what: str, *, within_s: float = READY_S) -> Heard:
-        """The first message that is wanted, heard already or soon."""
+    def wait_for(
+        self, predicate: Callable[[Heard], Any], description: str, *, within_s: float = READY_S
+    ) -> Heard:
+        """Return the first matching message, waiting for it if necessary."""
         start = 0
 
-        def look() -> Heard | None:
+        def find_match() -> Heard | None:
             nonlocal start
             while start < len(self.heard):
                 start += 1
-                if wanted(self.heard[start - 1]):
+                if predicate(self.heard[start - 1]):
                     return self.heard[start - 1]
             return None
 
-        return until(look, what, within_s=within_s)  # type: ignore[return-value]  # truthy is not None
+        # truthy is not None
+        return until(find_match, description, within_s=within_s)  # type: ignore[return-value]
 
     def close(self) -> None:
-        """Leave."""
+        """Disconnect."""
 
 
 class PahoListener(Listener):
-    """paho-mqtt with a session that the broker keeps; also publishes, as an operator's station would."""
+    """A paho-mqtt client with a persistent session. It can also publish, like an operator station."""
 
     def __init__(
         self,
@@ -79,7 +82,7 @@ class PahoListener(Listener):
         user: tuple[str, str] | None = None,
     ) -> None:
         super().__init__()
-        self._filters = [(one, 1) for one in filters]
+        self._filters = [(topic_filter, 1) for topic_filter in filters]
         is_v5 = version == 5
         self._is_v5 = is_v5
         self.subscribed = threading.Event()
@@ -106,7 +109,7 @@ class PahoListener(Listener):
             self.await_subscription()
 
     def await_subscription(self) -> None:
-        """Wait until the broker has taken what was subscribed since `subscribed.clear()`."""
+        """Wait for the broker to acknowledge the subscription made since `subscribed.clear()`."""
         assert self.subscribed.wait(patience(READY_S)), "the broker does not take the subscription"
 
     def _on_connect(self, *_: object) -> None:
@@ -125,7 +128,7 @@ class PahoListener(Listener):
         qos: int = 1,
         expiry_s: int | None = None,
     ) -> None:
-        """Send one message (an object as JSON) and wait until the broker has it."""
+        """Publish a message (objects as JSON) and wait until the broker has it."""
         data = payload if isinstance(payload, bytes) else msgspec.json.encode(payload)
         properties = None
         if expiry_s is not None:
@@ -137,18 +140,18 @@ class PahoListener(Listener):
 
     def close(self) -> None:
         self.client.disconnect()
-        with contextlib.suppress(AttributeError):  # paho's thread may end just then
+        with contextlib.suppress(AttributeError):  # paho's thread may be exiting concurrently
             self.client.loop_stop()
 
 
 class WireListener(Listener):
-    """Our own session as the subscriber, with a session that the broker keeps."""
+    """A subscriber that uses our own MQTT client, with a persistent session."""
 
     def __init__(self, background: Background, port: int, *filters: str, name: str = "listener") -> None:
         super().__init__()
         self._filters = filters
         self._clock = SystemClock()
-        # For ever: mosquitto 2.0.11 takes a saved session with an end for one that has ended already.
+        # No expiry: mosquitto 2.0.11 treats a saved session with an expiry time as already expired.
         self.session = ClientSession(Settings(client_id=name, session_expiry_s=SESSION_NEVER_EXPIRES))
         self.subscribed = threading.Event()
         self._background = background
@@ -160,7 +163,7 @@ class WireListener(Listener):
         self.await_subscription()
 
     def await_subscription(self) -> None:
-        """As `PahoListener.await_subscription`."""
+        """Wait for the subscription, like `PahoListener.await_subscription`."""
         assert self.subscribed.wait(patience(READY_S)), "the broker does not take the subscription"
 
     def link_up(self) -> None:
@@ -169,8 +172,8 @@ class WireListener(Listener):
     def link_events(self, events: list[Event]) -> None:
         for event in events:
             if isinstance(event, Connected):
-                wanted = [Subscription(filter=one, qos=1) for one in self._filters]
-                self.session.subscribe(wanted, self._clock.monotonic_ns())
+                subscriptions = [Subscription(filter=topic_filter, qos=1) for topic_filter in self._filters]
+                self.session.subscribe(subscriptions, self._clock.monotonic_ns())
             elif isinstance(event, Message):
                 self.heard.append(Heard(event.topic, event.payload, event.retain))
                 self.session.acknowledge(event)
@@ -178,10 +181,10 @@ class WireListener(Listener):
                 self.subscribed.set()
 
     def link_closing(self) -> None:
-        """The session stays."""
+        """Do nothing: the session persists."""
 
     def link_down(self, reason: str) -> None:
-        """The session stays."""
+        """Do nothing: the session persists."""
 
     def close(self) -> None:
         self._running.cancel()

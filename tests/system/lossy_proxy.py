@@ -1,4 +1,4 @@
-"""A proxy on loopback that passes requests on and loses some answers: what was asked is done all the same."""
+"""A loopback proxy that forwards all requests but drops some responses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from tests.system.waiting import Background
 
 
 class LossyProxy:
-    """Each connection goes on to `port`. Of the answers this share is lost, and the connection with it."""
+    """Forwards connections to `port`.
+
+    A fraction `lost` of the responses is dropped, closing the connection.
+    """
 
     def __init__(self, background: Background, port: int, *, lost: float, seed: int) -> None:
         self.lost = lost
@@ -37,21 +40,21 @@ class LossyProxy:
         self._tasks.add(task)
         ends = [writer]
         try:
-            there, back = await asyncio.open_connection("127.0.0.1", self._port)
+            server_reader, back = await asyncio.open_connection("127.0.0.1", self._port)
             ends.append(back)
-            answers = asyncio.create_task(self._answer(there, writer))
+            responses = asyncio.create_task(self._answer(server_reader, writer))
             while data := await reader.read(1 << 16):
                 back.write(data)
-            await answers
+            await responses
         except (OSError, asyncio.CancelledError):
-            """Over."""
+            """The connection has ended."""
         finally:
             for end in ends:
                 end.transport.abort()
             self._tasks.discard(task)
 
-    async def _answer(self, there: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while data := await there.read(1 << 16):
+    async def _answer(self, server_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await server_reader.read(1 << 16):
             if self._chance.random() < self.lost:
                 self.cuts += 1
                 writer.transport.abort()

@@ -15,15 +15,15 @@ from tests.drivers.opcua.broken_cable import Cable, cable_to
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 
-MESSAGES = 10  # of each sender
+MESSAGES = 10  # per sender
 KILLS = 2
 FAULTS = ["cut", "delay", "swallow"] * 3
 Disturb: TypeAlias = Callable[[Gateway, list[Cable], Callable[[], int], int], None]
-"""Is given the number of answers so far, to be asked again, and how many there will be."""
+"""A fault injector. It receives a function that counts the responses so far, and the expected total."""
 
 
 def site(port: int, receivers: dict[str, int]) -> dict[str, Any]:
-    """What comes at `port` goes to all of them."""
+    """Return a configuration that forwards messages from `port` to all receivers."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -31,15 +31,15 @@ def site(port: int, receivers: dict[str, int]) -> dict[str, Any]:
         "documents": {
             "sources": {"his": {"driver": "hl7", "listen": f"127.0.0.1:{port}"}},
             "destinations": {
-                name: {"driver": "hl7", "host": f"127.0.0.1:{one}", "timeout": "1s", "copies": 0}
-                for name, one in receivers.items()
+                name: {"driver": "hl7", "host": f"127.0.0.1:{receiver_port}", "timeout": "1s", "copies": 0}
+                for name, receiver_port in receivers.items()
             },
         },
     }
 
 
 def near(cable: Cable) -> int:
-    """The port at which it begins."""
+    """Return the port on which the cable listens."""
     return int(cable.url.rpartition(":")[2])
 
 
@@ -48,21 +48,21 @@ def ids(sender: PeerProgram) -> list[str]:
 
 
 def answers(senders: list[PeerProgram]) -> int:
-    """How many they have. Fails at one that is not for the message under way."""
+    """Count the senders' acknowledgements. Fail if one does not match the message in flight."""
     count = 0
     for sender in senders:
         lines = sender.lines
-        if sender.library == "hapi-enhanced":  # takes one answer, which may be the first of two
+        if sender.library == "hapi-enhanced":  # reads one acknowledgement, which may be the first of two
             lines = [line.replace(" CA", " AA") for line in lines]
-        assert lines == [f"{one} AA" for one in ids(sender)][: len(lines)]
+        assert lines == [f"{control_id} AA" for control_id in ids(sender)][: len(lines)]
         count += len(lines)
     return count
 
 
 def arrived(receiver: PeerProgram, sender: PeerProgram) -> list[str]:
-    """Messages of the sender, each once, in the order in which they came first."""
-    own = set(ids(sender))
-    return [one for one in dict.fromkeys(receiver.lines) if one in own]
+    """Return the sender's messages in order of first arrival, without duplicates."""
+    sent_ids = set(ids(sender))
+    return [control_id for control_id in dict.fromkeys(receiver.lines) if control_id in sent_ids]
 
 
 def exchange(
@@ -74,7 +74,9 @@ def exchange(
     sending: Sequence[str] = SENDERS,
     receiving: Sequence[str] = RECEIVERS,
 ) -> None:
-    """All senders at once, until they have all answers and each receiver has everything, in order."""
+    """Run all senders concurrently until every message is acknowledged and has reached each receiver in
+    order.
+    """
 
     def cable(port: int) -> Cable:
         laid = cable_to(port)
@@ -83,11 +85,19 @@ def exchange(
 
     with ExitStack() as ends:
         port, ports = free_port(), {name: free_port() for name in receiving}
-        receivers = [ends.enter_context(peer_program(folder, "receive", *one)) for one in ports.items()]
+        receivers = [
+            ends.enter_context(peer_program(folder, "receive", *name_and_port))
+            for name_and_port in ports.items()
+        ]
         for receiver in receivers:
-            until(lambda one=receiver: "READY" in one.lines, f"{receiver.library} listens")
-        to_gateway, to_receivers = cable(port), {name: cable(one) for name, one in ports.items()}
-        gateway = make_gateway(site(port, {name: near(one) for name, one in to_receivers.items()}))
+            until(lambda peer=receiver: "READY" in peer.lines, f"{receiver.library} listens")
+        to_gateway, to_receivers = (
+            cable(port),
+            {name: cable(receiver_port) for name, receiver_port in ports.items()},
+        )
+        gateway = make_gateway(
+            site(port, {name: near(receiver_cable) for name, receiver_cable in to_receivers.items()})
+        )
         gateway.start()
         senders = [
             ends.enter_context(peer_program(folder, "send", name, near(to_gateway), name, str(MESSAGES)))
@@ -99,22 +109,24 @@ def exchange(
         until(lambda: answers(senders) == total, "an answer to each message", within_s=30)
         for receiver in receivers:
             for sender in senders:
-                what = f"everything from {sender.library} at {receiver.library}, in order"
-                until(lambda to=receiver, by=sender: arrived(to, by) == ids(by), what, within_s=30)
+                description = f"everything from {sender.library} at {receiver.library}, in order"
+                until(lambda to=receiver, by=sender: arrived(to, by) == ids(by), description, within_s=30)
         assert gateway.stop()[0] == 0
         assert "DOE" not in gateway.logs()
 
 
 def bad_lines_and_kills(background: Background) -> Disturb:
-    """Lines are cut, delay and swallow, and the gateway is killed, while messages go through."""
+    """Return a fault injector that cuts, delays and drops traffic and kills the gateway."""
     chance = random.Random(19)
 
-    def disturb(gateway: Gateway, cables: list[Cable], answered: Callable[[], int], total: int) -> None:
+    def disturb(
+        gateway: Gateway, cables: list[Cable], count_responses: Callable[[], int], total: int
+    ) -> None:
         faults = ["kill"] * KILLS + FAULTS
         chance.shuffle(faults)
         moments = sorted(chance.sample(range(total * 3 // 4), len(faults)))
         for moment, fault in zip(moments, faults, strict=True):
-            until(lambda count=moment: answered() >= count, f"{moment} answers")
+            until(lambda count=moment: count_responses() >= count, f"{moment} answers")
             cable = chance.choice(cables)
             if fault == "kill":
                 gateway.kill()
@@ -123,7 +135,7 @@ def bad_lines_and_kills(background: Background) -> Disturb:
                 background.do(cable.cut)
             else:
                 cable.swallows, cable.delay_s = fault == "swallow", chance.uniform(0.01, 0.1)
-                time.sleep(chance.uniform(0.02, 0.1))  # so long the line is bad
+                time.sleep(chance.uniform(0.02, 0.1))  # duration of the fault
                 cable.swallows, cable.delay_s = False, 0.0
 
     return disturb

@@ -32,7 +32,7 @@ def site(port: int, lab: int, **keys: Any) -> dict[str, Any]:
 
 
 class Laboratory:
-    """The server of the package `hl7`: answers, and stores nothing."""
+    """The server of the `hl7` package. It acknowledges messages and records only their IDs."""
 
     def __init__(self, background: Background) -> None:
         require("hl7")
@@ -54,38 +54,38 @@ class Laboratory:
     async def serve(self, reader: Any, writer: Any) -> None:
         while True:
             try:
-                found = await reader.readmessage()
+                parsed = await reader.readmessage()
             except (asyncio.IncompleteReadError, ConnectionError):
                 writer.close()
                 return
-            self.messages.append(str(found.segment("MSH")[10]))
-            writer.writemessage(found.create_ack())
+            self.messages.append(str(parsed.segment("MSH")[10]))
+            writer.writemessage(parsed.create_ack())
 
     def stop(self) -> None:
         self.background.do(self.server.close)
 
 
 class Sender:
-    """Sends with the client of the package `hl7`, and each message until it is acknowledged."""
+    """A sender that uses the client of the `hl7` package."""
 
     def __init__(self, port: int) -> None:
         self.port = port
         self.client: Any = None
 
     def try_once(self, data: bytes, *, within_s: float = 10.0) -> bytes:
-        """The answer; empty where there was none."""
+        """Send a message and return the response, or empty bytes if there is none."""
         from hl7.client import MLLPClient
 
         try:
             if self.client is None:
                 self.client = MLLPClient("127.0.0.1", self.port)
             self.client.socket.settimeout(patience(within_s))
-            answer = self.client.send_message(data)
+            response = self.client.send_message(data)
         except OSError:
-            answer = b""
-        if not answer:
+            response = b""
+        if not response:
             self.close()
-        return answer
+        return response
 
     def close(self) -> None:
         if self.client is not None:
@@ -95,19 +95,19 @@ class Sender:
 
 @contextmanager
 def sending(port: int) -> Iterator[Sender]:
-    one = Sender(port)
-    yield one
-    one.close()
+    sender = Sender(port)
+    yield sender
+    sender.close()
 
 
 def exchange(port: int, data: bytes, *, answers: int = 1) -> bytes:
-    """What comes back for these bytes, until the gateway closes or has answered so often."""
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as plain:
+    """Send raw bytes and read until the gateway closes the connection or has sent `answers` responses."""
+    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as sock:
         try:
-            plain.sendall(data)
-            found = b""
-            while found.count(b"\x1c\r") < answers and (more := plain.recv(65_536)):
-                found += more
+            sock.sendall(data)
+            received = b""
+            while received.count(b"\x1c\r") < answers and (more := sock.recv(65_536)):
+                received += more
         except ConnectionError:
             return b""
-        return found
+        return received

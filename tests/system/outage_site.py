@@ -8,7 +8,7 @@ from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 
 
 def site(plant: Plant, port: int, **changes: Any) -> dict[str, Any]:
-    """One plant, one broker; a device's scans in one message each."""
+    """Return a configuration with one plant and one broker, and one message per device scan."""
     config: dict[str, Any] = {
         "version": 1,
         "gateway": {"name": "gw"},

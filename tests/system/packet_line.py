@@ -1,7 +1,8 @@
-"""A mobile line for IP packets: a modem with a queue that drops what it has no room for, a rate, and a delay.
+"""A simulated mobile link for IP packets, with a rate limit, a delay and a modem queue that drops on
+overflow.
 
-A proxy ends TCP at its near end, so little is ever under way to it. Here the kernel's TCP meets the line
-itself, and sends again what the modem dropped. Everything is in a network namespace of the test's own.
+A proxy terminates TCP at its near end, so little data is ever in flight. Here the kernel's TCP sees the link
+itself and retransmits what the modem drops. Everything runs in a private network namespace.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import Final
 from tests.cluster.networks import CLONE_NEWNET
 
 NEAR: Final = "10.98.0.1"  # the server listens here
-FAR: Final = "10.98.0.2"  # who connects to this address reaches the server over the line
+FAR: Final = "10.98.0.2"  # connections to this address reach the server over the link
 _TUNSETIFF: Final = 0x400454CA  # linux/if_tun.h
 _IFF_TUN, _IFF_NO_PI = 0x0001, 0x1000
 _PACKET_BYTES_MAX: Final = 1_500
@@ -31,7 +32,10 @@ _IDLE_S: Final = 0.05
 
 
 class PacketLine:
-    """Packets to `port` pass the modem; answers only take the delay. Rate and queue may be changed."""
+    """Packets to `port` pass through the modem; responses are only delayed.
+
+    Rate and queue size can be changed.
+    """
 
     def __init__(
         self, device: int, port: int, *, bytes_per_s: float, delay_s: float, queue_bytes: int
@@ -44,13 +48,16 @@ class PacketLine:
         self.queue_bytes = queue_bytes
         self._queue: Final[deque[bytes]] = deque()  # in the modem
         self._queued_bytes = 0
-        self._free_s = 0.0  # when the modem began with the first of them
-        self._ways: Final[tuple[deque[tuple[float, bytes]], ...]] = deque(), deque()  # by when they arrive
+        self._free_s = 0.0  # when the modem started sending the first queued packet
+        # per direction, by arrival time
+        self._ways: Final[tuple[deque[tuple[float, bytes]], ...]] = deque(), deque()
 
     def carry(self) -> None:
-        """Until it is not open any more."""
+        """Forward packets until `is_open` is cleared."""
         while self.is_open:
-            due = [way[0][0] for way in self._ways if way] + ([self._sent_s()] if self._queue else [])
+            due = [direction[0][0] for direction in self._ways if direction] + (
+                [self._sent_s()] if self._queue else []
+            )
             wait_s = min([_IDLE_S, *[at_s - time.monotonic() for at_s in due]])
             is_readable = select.select([self._device], [], [], max(0.0, wait_s))[0]
             now_s = time.monotonic()
@@ -69,9 +76,9 @@ class PacketLine:
             packet = self._queue.popleft()
             self._queued_bytes -= len(packet)
             self._ways[0].append((self._free_s + self._delay_s, packet))
-        for way in self._ways:
-            while way and way[0][0] <= now_s:
-                os.write(self._device, way.popleft()[1])
+        for direction in self._ways:
+            while direction and direction[0][0] <= now_s:
+                os.write(self._device, direction.popleft()[1])
 
     def _take(self, packet: bytes, now_s: float) -> None:
         if packet[0] >> 4 != 4 or packet[9] != _TCP:  # RFC 791 §3.1
@@ -89,9 +96,9 @@ class PacketLine:
 
 @contextmanager
 def own_network() -> Iterator[int]:
-    """Meanwhile this thread, and threads and programs that it starts, see only `lo` and a device for a line.
+    """Move this thread and its future children to a network namespace with only `lo` and a TUN device.
 
-    Gives the device. Raises `OSError` where we may not: it takes root.
+    Yield the device. Raise `OSError` without root privileges.
     """
     libc = ctypes.CDLL(None, use_errno=True)
 
@@ -100,21 +107,21 @@ def own_network() -> Iterator[int]:
             raise OSError(ctypes.get_errno(), f"{call}: {os.strerror(ctypes.get_errno())}")
 
     with ExitStack() as undo:
-        home = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-        undo.callback(os.close, home)
+        original_namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        undo.callback(os.close, original_namespace)
         check(libc.unshare(CLONE_NEWNET), "unshare")
-        undo.callback(lambda: check(libc.setns(home, CLONE_NEWNET), "setns"))
+        undo.callback(lambda: check(libc.setns(original_namespace, CLONE_NEWNET), "setns"))
         device = os.open("/dev/net/tun", os.O_RDWR)
         undo.callback(os.close, device)
         fcntl.ioctl(device, _TUNSETIFF, struct.pack("16sH22x", b"line", _IFF_TUN | _IFF_NO_PI))
-        for words in ("link set lo up", f"addr add {NEAR}/24 dev line", "link set line up"):
-            subprocess.run(["ip", *words.split()], check=True)
+        for args in ("link set lo up", f"addr add {NEAR}/24 dev line", "link set line up"):
+            subprocess.run(["ip", *args.split()], check=True)
         yield device
 
 
 @contextmanager
 def running(line: PacketLine) -> Iterator[PacketLine]:
-    """Meanwhile it carries packets."""
+    """Forward packets in a background thread while the context is active."""
     thread = threading.Thread(target=line.carry, name="packet line")
     thread.start()
     try:

@@ -1,4 +1,4 @@
-"""A plant of Modbus units whose registers count, so that each value says whether it was served."""
+"""Simulated Modbus units whose registers count reads, so that every delivered value can be verified."""
 
 from __future__ import annotations
 
@@ -12,44 +12,52 @@ from drivers.modbus.wire.server import ServerSession
 from gateway.features.demo.ports import free_port
 from tests.system.waiting import LOOPBACK, Background
 
-VALUES: Final = 6  # derived registers beside the counter
+VALUES: Final = 6  # number of derived registers in addition to the counter
 
 
 ANSWERS_WITHIN: Final = "10s"
-"""`timeout` of links to a plant that is alive: a late answer is a count that nobody saw."""
+"""`timeout` for links to a healthy plant.
 
-SETPOINTS: Final = 100  # the first of the writable registers; they keep what is written
+It is generous because a late response leaves a gap in the count.
+"""
+
+SETPOINTS: Final = 100  # first writable register
 
 
 def derived(unit: int, count: int, column: int) -> int:
-    """What register `column` of a unit shows at a count: anybody can check it, nobody can guess it."""
+    """Return the value of register `column` at `count`.
+
+    It is easy to verify and unlikely to match by chance.
+    """
     return (count * 40_503 + column * 2_654 + unit * 97) & 0xFFFF
 
 
 class Plant:
-    """Modbus units whose holding registers 0 and 1 count the reads, 2 … follow from the count.
+    """Modbus units whose holding registers 0 and 1 count reads; the following ones are derived from the
+    count.
 
-    Registers from 100 on and coils keep what is written. A `DataModel`; lives on the loop of its background.
+    Coils and registers from 100 store what is written. Implements `DataModel` and runs on the background
+    loop.
     """
 
     def __init__(self, background: Background, *, units: int = 1) -> None:
         self.counts: Final = dict.fromkeys(range(1, units + 1), 0)
         self.writes: Final[list[tuple[int, int, int]]] = []  # (unit, register, value), also of coils
         self.setpoints: Final[dict[tuple[int, int], int]] = {}
-        self.is_frozen = False  # each read shows the same
-        self.is_silent = False  # requests are taken and never answered
-        self.is_silent_on_write = False  # writes are done and never answered
+        self.is_frozen = False  # reads do not advance the counter
+        self.is_silent = False  # requests are accepted but get no response
+        self.is_silent_on_write = False  # writes are executed but get no response
         self.refuses_writes = False  # with exception 2
         self.connections: Final[set[_PlantConnection]] = set()
         self.accepted = 0
         self._background = background
         self._server: asyncio.Server | None = None
-        self.port = free_port()  # nobody else's while it is stopped
+        self.port = free_port()  # stays reserved while the plant is stopped
         background.at_end.append(self.stop)
 
     @property
     def is_off(self) -> bool:
-        """Nothing listens."""
+        """Whether the server is stopped."""
         return self._server is None
 
     def start(self) -> None:
@@ -63,7 +71,7 @@ class Plant:
         self._background.call(listen())
 
     def stop(self) -> None:
-        """Off: nothing listens, what was open is cut."""
+        """Stop listening and abort all connections."""
 
         async def close() -> None:
             if self._server is not None:
@@ -80,12 +88,12 @@ class Plant:
         return unit in self.counts
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Coils as written."""
+        """Return the coils that were written."""
         bits = sum(1 << i for i in range(count) if self.setpoints.get((unit, 10_000 + start + i)))
         return bits.to_bytes((count + 7) // 8, "little")
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """The counting block, or set-points."""
+        """Return the counting block or the set-points."""
         if start >= SETPOINTS:
             values = [self.setpoints.get((unit, start + i), 0) for i in range(count)]
             return struct.pack(f">{count}H", *values)
@@ -96,7 +104,7 @@ class Plant:
         return struct.pack(f">{count}H", *row[start : start + count])
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        """Counted."""
+        """Record a write to coils."""
         if self.refuses_writes:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         bits = int.from_bytes(data, "little")
@@ -105,7 +113,7 @@ class Plant:
         return None
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        """Counted."""
+        """Record a write to registers."""
         if self.refuses_writes:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         for i, value in enumerate(struct.unpack(f">{len(data) // 2}H", data)):
@@ -128,7 +136,7 @@ class _PlantConnection(asyncio.Protocol):
         self._transport = transport
         self._plant.connections.add(self)
         self._plant.accepted += 1
-        if self._plant.is_off:  # it was taken while the plant stopped
+        if self._plant.is_off:  # accepted while the plant was stopping
             transport.abort()
 
     def abort(self) -> None:
@@ -141,21 +149,21 @@ class _PlantConnection(asyncio.Protocol):
             return
         before = len(plant.writes)
         self._session.receive(data, 0)
-        answers = self._session.to_send(0)
+        responses = self._session.to_send(0)
         if plant.is_silent_on_write and len(plant.writes) > before:
             return
         if self._transport is not None:
-            self._transport.writelines(answers)
+            self._transport.writelines(responses)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._plant.connections.discard(self)
 
 
-# The way to the broker
+# Tags and value checks
 
 
 def counting_tags(scan: str) -> dict[str, Any]:
-    """The counting block of a unit, read in one request."""
+    """Return the tags of a unit's counting block, which is read in one request."""
     tags: dict[str, Any] = {"count": {"at": "hr:0", "type": "uint32", "scan": scan, "atomic": "row"}}
     for column in range(2, 2 + VALUES):
         tags[f"r{column}"] = {"at": f"hr:{column}", "type": "uint16", "scan": scan, "atomic": "row"}
@@ -163,12 +171,12 @@ def counting_tags(scan: str) -> dict[str, Any]:
 
 
 def wrong_values(device: str, values: dict[str, int], *, unit: int, served: int) -> str:
-    """What a row says that the plant cannot have served; empty where all is true."""
+    """Describe a value that the plant cannot have served, or return an empty string."""
     count = values["count"]
     if not 0 < count <= served:
         return f"{device}: count {count}, the plant served 1 to {served}"
     for column in range(2, 2 + VALUES):
-        found, expected = values[f"r{column}"], derived(unit, count, column)
-        if found != expected:
-            return f"{device}: r{column} {found} at count {count}, expected {expected}"
+        actual, expected = values[f"r{column}"], derived(unit, count, column)
+        if actual != expected:
+            return f"{device}: r{column} {actual} at count {count}, expected {expected}"
     return ""

@@ -1,4 +1,4 @@
-"""The gateway as a process, seen from outside: started, stopped, killed, asked, and its journal read."""
+"""Run the gateway as a subprocess: start, stop, kill and query it, and read its journal."""
 
 from __future__ import annotations
 
@@ -25,23 +25,23 @@ from tests.planted_patients import no_patients
 from tests.system.waiting import READY_S, ROOT, STOP_S, until
 
 _NOT_INHERITED: Final = {"JOURNAL_STREAM", "NOTIFY_SOCKET", "STATE_DIRECTORY", "COVERAGE_PROCESS_START"}
-_RELOADED: Final = re.compile(r"configuration is taken over|the old one stays|configuration is unchanged")
+_RELOADED: Final = re.compile(r"configuration applied|the previous one stays active|configuration unchanged")
 
 
 class Answer(NamedTuple):
-    """An answer of the HTTP service."""
+    """An HTTP response."""
 
     code: int
     body: bytes
 
     @property
     def json(self) -> Any:
-        """The body as an object."""
+        """The body decoded as JSON."""
         return msgspec.json.decode(self.body)
 
 
 class Gateway:
-    """`python -m gateway.cli.main run DIR --state DIR` in a folder of its own; each run has its own log."""
+    """Runs `python -m gateway.cli.main run DIR --state DIR` in a dedicated folder, with one log per run."""
 
     def __init__(
         self,
@@ -52,7 +52,9 @@ class Gateway:
         program: Sequence[str] = ("-m", "gateway.cli.main"),
         options: Sequence[str] = (),
     ) -> None:
-        """`program`: what Python is told to run with `run DIR --state DIR` and the `options`."""
+        """`program` holds the Python arguments that precede `run DIR --state DIR`, and `options` those that
+        follow.
+        """
         self.folder: Final = folder
         self._program = tuple(program)
         self._options = tuple(options)
@@ -63,8 +65,8 @@ class Gateway:
         self.python_path: Final = self._env["PYTHONPATH"]
         self.process: subprocess.Popen[bytes] | None = None
         self.runs = 0
-        self._tells = False  # of documents, to whoever asks its HTTP service
-        self.is_apart = True  # a session of its own, and with it a share of the machine (sched(7), autogroup)
+        self._tells = False  # whether its HTTP service reports on documents
+        self.is_apart = True  # use a new session, which gets its own CPU share (sched(7), autogroup)
         self.config_dir.mkdir(parents=True, exist_ok=True)
         if config is not None:
             self.configure(config)
@@ -75,7 +77,7 @@ class Gateway:
         self._tells = {"documents", "http"} <= config.keys()
 
     def launch(self, *before: str) -> None:
-        """Start it and do not wait; `before` are words in front of the command."""
+        """Start the gateway without waiting. `before` is a command prefix."""
         self.runs += 1
         command = [*before, sys.executable, *self._program, "run", str(self.config_dir)]
         with self.log_path.open("wb") as log:
@@ -86,13 +88,13 @@ class Gateway:
             )  # fmt: skip
 
     def start(self, *before: str) -> None:
-        """Start it and return once it says that it runs and answers."""
+        """Start the gateway and wait until it is running and responds."""
         self.launch(*before)
         self.await_log("gateway runs")
         self.get("/healthz")
 
     def kill(self) -> None:
-        """SIGKILL, as a power cut; nothing where it is down."""
+        """Send SIGKILL to simulate a power cut. Do nothing if the gateway is not running."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
@@ -100,13 +102,13 @@ class Gateway:
             self._look_for_patients()
 
     def stop(self, number: signal.Signals = signal.SIGTERM, *, within_s: float = STOP_S) -> tuple[int, float]:
-        """Send a signal; the exit code and the seconds it took."""
+        """Send a signal, and return the exit code and the seconds that stopping took."""
         process = self.running
         if self._tells and "HTTP service listens" in self.log:
-            with suppress(OSError, http.client.HTTPException):  # it may stop already
+            with suppress(OSError, http.client.HTTPException):  # it may already be stopping
                 self.get("/v1/status")
                 self.get("/metrics")
-        began, limit, slowest = time.monotonic(), Limit(within_s + 10), 1.0
+        start, limit, slowest = time.monotonic(), Limit(within_s + 10), 1.0
         process.send_signal(number)
         while (code := process.poll()) is None:
             with suppress(subprocess.TimeoutExpired):
@@ -117,24 +119,24 @@ class Gateway:
                 self.kill()
                 raise AssertionError(f"still runs long after {number.name}\n{self.log}")
         self.process = None
-        took_s = time.monotonic() - began
+        took_s = time.monotonic() - start
         self._look_for_patients()
         assert took_s <= within_s * slowest, f"took {took_s:.1f} s to stop, {within_s:g} promised\n{self.log}"
         return code, took_s
 
     def wait(self, *, within_s: float = READY_S) -> int:
-        """Its exit code once it has ended by itself."""
+        """Wait for the gateway to exit and return its exit code."""
         code = self.running.wait(patience(within_s))
         self.process = None
         self._look_for_patients()
         return code
 
     def _look_for_patients(self) -> None:
-        """In what the last run wrote."""
+        """Check the last run's log for patient data."""
         no_patients(self.log_path.read_bytes(), f"the log of {self.folder}")
 
     def reload(self) -> str:
-        """SIGHUP; what it logged about it."""
+        """Send SIGHUP and return the resulting log output."""
         before = len(self.log)
         self.running.send_signal(signal.SIGHUP)
         until(lambda: _RELOADED.search(self.log, before), "an answer to SIGHUP in the log")
@@ -142,95 +144,95 @@ class Gateway:
 
     @property
     def running(self) -> subprocess.Popen[bytes]:
-        """The process. Raises where it is down."""
+        """The running process. Raises if there is none."""
         assert self.process is not None, "the gateway is not started"
         return self.process
 
     @property
     def log_path(self) -> Path:
-        """Of the last run."""
+        """The log file of the last run."""
         return self.folder / f"run-{self.runs}.log"
 
     @property
     def log(self) -> str:
-        """What the last run wrote so far."""
+        """The last run's log so far."""
         return self.log_path.read_text(errors="replace")
 
     def logs(self) -> str:
-        """What all runs wrote."""
+        """Return the logs of all runs."""
         return "".join(
             (self.folder / f"run-{i}.log").read_text(errors="replace") for i in range(1, self.runs + 1)
         )
 
     def await_log(self, text: str, *, within_s: float = READY_S) -> None:
-        """Wait until the last run wrote `text`."""
+        """Wait until `text` appears in the last run's log."""
 
-        def look() -> bool:
+        def is_logged() -> bool:
             assert self.running.poll() is None or text in self.log, f"ended\n{self.log}"
             return text in self.log
 
         try:
-            until(look, f"{text!r} in the log", within_s=within_s)
+            until(is_logged, f"{text!r} in the log", within_s=within_s)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.log}") from None
 
     @property
     def http(self) -> tuple[str, int]:
-        """Where its HTTP service listens."""
-        found = re.search(r"HTTP service listens.*?(127\.0\.0\.1):(\d+)", self.log)
-        assert found is not None, f"no HTTP service\n{self.log}"
-        return found[1], int(found[2])
+        """The address of the HTTP service."""
+        match = re.search(r"HTTP service listens.*?(127\.0\.0\.1):(\d+)", self.log)
+        assert match is not None, f"no HTTP service\n{self.log}"
+        return match[1], int(match[2])
 
     def get(self, path: str) -> Answer:
-        """GET from its HTTP service."""
+        """Send a GET request to the HTTP service."""
         link = http.client.HTTPConnection(*self.http, timeout=patience(READY_S))
         try:
             link.request("GET", path)
             reply = link.getresponse()
-            answer = Answer(reply.status, reply.read())
+            response = Answer(reply.status, reply.read())
         finally:
             link.close()
-        no_patients(answer.body, path)
-        return answer
+        no_patients(response.body, path)
+        return response
 
     def status(self) -> Any:
-        """`/v1/status`."""
+        """Return `/v1/status`."""
         return self.get("/v1/status").json
 
     def link(self, name: str) -> Any:
-        """One link of the status."""
-        return next(one for one in self.status()["links"] if one["name"] == name)
+        """Return the status of a link."""
+        return next(link for link in self.status()["links"] if link["name"] == name)
 
     def server(self, name: str = "") -> Any:
-        """One server of the status, by default the only one."""
-        return next(one for one in self.status()["servers"] if name in {"", one["name"]})
+        """Return the status of a server, by default the only one."""
+        return next(server for server in self.status()["servers"] if name in {"", server["name"]})
 
     def server_port(self, name: str = "") -> int:
-        """Where that server listens, once it does: it may begin after "gateway runs"."""
+        """Wait for a server to listen, which may happen after "gateway runs", and return its port."""
         until(lambda: self.server(name)["state"] == "up", f"server {name} listens")
         return int(self.server(name)["address"].rpartition(":")[2])
 
     def uplink(self, name: str = "broker") -> Any:
-        """One uplink of the status."""
-        return next(one for one in self.status()["uplinks"] if one["name"] == name)
+        """Return the status of an uplink."""
+        return next(uplink for uplink in self.status()["uplinks"] if uplink["name"] == name)
 
     def metric(self, name: str) -> float:
-        """One that has no labels; 0 where it is not there."""
+        """Return the value of an unlabelled metric, or 0 if it is absent."""
         text = self.get("/metrics").body.decode()
-        found = re.search(rf"^{name} (\S+)$", text, re.MULTILINE)
-        return float(found[1]) if found is not None else 0.0
+        match = re.search(rf"^{name} (\S+)$", text, re.MULTILINE)
+        return float(match[1]) if match is not None else 0.0
 
     def points(self) -> dict[str, Any]:
-        """`/v1/points` by name."""
+        """Return `/v1/points` by name."""
         return {point["name"]: point for point in self.get("/v1/points").json["points"]}
 
     def audit(self, stem: str = "commands") -> list[Any]:
-        """The lines of the audit file."""
+        """Return the audit records."""
         files = sorted((self.state / "audit").glob(f"{stem}-*.jsonl"))
         return [msgspec.json.decode(line) for file in files for line in file.read_bytes().splitlines()]
 
     def await_connected(self, name: str = "broker") -> None:
-        """Wait until the broker let it in."""
+        """Wait until the uplink is connected."""
         until(lambda: self.uplink(name)["state"] == "up", f"uplink {name} up")
 
 
@@ -244,31 +246,34 @@ class Stored(NamedTuple):
 
 
 def dump_journal(state: Path) -> list[Stored]:
-    """Every whole record of a journal, by (epoch, seq). Nothing in it changes; damage fails."""
+    """Return all complete journal records in (epoch, seq) order, without modifying the journal.
+
+    Fail on damage.
+    """
     filesystem = RealFileSystem()
-    found: list[Stored] = []
+    records: list[Stored] = []
     for view in look(journal_directory(state), filesystem):
-        found += [
+        records += [
             Stored(*record.position, record.stream, record.batch) for record in view.records(filesystem)
         ]
         assert not view.damage, view.damage
-    return sorted(found, key=lambda record: record[:2])
+    return sorted(records, key=lambda record: record[:2])
 
 
 def counts_on_disk(state: Path, stream: str = "") -> set[int]:
-    """What the plant's counter was, by the records of a journal: of all streams, or of those named so."""
+    """Return the plant's counter values in the journal, from streams whose name contains `stream`."""
     rows = [row for record in dump_journal(state) if stream in record.stream for row in record.batch.rows()]
     return {value for point, value, *_ in rows if point.tag == "count" and isinstance(value, int)}
 
 
-# Everything they write
+# Log checks
 
 
 def no_tracebacks(gateways: Iterable[Gateway]) -> None:
-    """Nothing of what they wrote is a traceback or a warning of Python's."""
+    """Check that the logs contain no Python traceback or warning."""
     for gateway in gateways:
         text = gateway.logs()
-        found = re.search(
+        match = re.search(
             r"Traceback|\w(Error|Warning|Exception): |task crashed|never (awaited|retrieved)", text
         )
-        assert found is None, f"{found and found[0]!r} in the log of {gateway.folder}\n{text}"
+        assert match is None, f"{match and match[0]!r} in the log of {gateway.folder}\n{text}"

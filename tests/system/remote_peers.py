@@ -1,4 +1,4 @@
-"""Peers of a real gateway: a line to its servers, and a cloud program for its shadows."""
+"""Peers of a real gateway: a serial line to its servers, and a cloud program for its shadows."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.system.waiting import until
 
 
 class Line:
-    """A wire with two ends, of which the gateway has one, by socat."""
+    """A virtual serial line created by socat. The gateway uses the near end."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self.near, self.far = folder / f"{name}-near", folder / f"{name}-far"
@@ -24,7 +24,9 @@ class Line:
         until(lambda: self.near.exists() and self.far.exists(), "the line is there")
 
     def open_far(self) -> Any:
-        """Not as the terminal of this process, which would be hung up on with the line."""
+        """Open the far end without making it the controlling terminal, so that closing the line sends no
+        SIGHUP.
+        """
         return open(os.open(self.far, os.O_RDWR | os.O_NOCTTY), "r+b", buffering=0)
 
     def cut(self) -> None:
@@ -32,7 +34,7 @@ class Line:
         self._socat.wait()
 
 
-STATION = 47  # what c104_peer.py talks to
+STATION = 47  # the common address that c104_peer.py uses
 
 TOPIC = "shadow/d1"
 
@@ -46,10 +48,10 @@ class Cloud:
         self._heard = 0
 
     def talk(self) -> Shadow:
-        """Hear what came, and answer."""
-        for one in self.line.heard[self._heard :]:
+        """Process received messages and publish the next request, if any."""
+        for received in self.line.heard[self._heard :]:
             self._heard += 1
-            self.shadow.hear(one.payload)
+            self.shadow.hear(received.payload)
         message = self.shadow.next_message()
         if message is not None:
             self.line.publish(f"{TOPIC}/set", json.loads(message))

@@ -1,4 +1,4 @@
-"""A TCP path that carries so many bytes a second each way, and takes so long."""
+"""A TCP proxy with a bandwidth limit and a delay in each direction."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final
 
 from tests.system.waiting import LOOPBACK, Background
 
-TURN_S: Final = 0.05  # of a rate, what is read at a time
+TURN_S: Final = 0.05  # each read takes this many seconds' worth of data
 EMPTY_S: Final = 0.001  # a read that takes longer had to wait for the sender
-SMALL_BYTES: Final = 2_048  # a receive buffer so small that the sender soon sees how slow it is
+SMALL_BYTES: Final = 2_048  # a small receive buffer, so that the sender soon feels backpressure
 
 
 class SlowWire:
-    """Connections to `port` go on to `target`. `bytes_per_s` may be changed while it runs."""
+    """Forwards connections from `port` to `target`. `bytes_per_s` can be changed at any time."""
 
     def __init__(
         self,
@@ -26,7 +26,7 @@ class SlowWire:
         delay_s: float = 0.0,
         buffer_bytes: int = SMALL_BYTES,
     ) -> None:
-        """`buffer_bytes`: what the near end takes at once, however slowly it reads; 0: as the system does."""
+        """`buffer_bytes` is the receive buffer size of the near end, or 0 for the system default."""
         self.port = 0
         self.bytes_per_s = bytes_per_s
         self.accepted = 0
@@ -71,29 +71,32 @@ class SlowWire:
 
     async def _join(self, near: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        far = socket.socket()
-        far.setblocking(False)
-        self._far.add(far)
-        with near, far:
-            await loop.sock_connect(far, (LOOPBACK, self._target))
-            ways = [asyncio.create_task(self._carry(near, far)), asyncio.create_task(self._carry(far, near))]
+        upstream = socket.socket()
+        upstream.setblocking(False)
+        self._far.add(upstream)
+        with near, upstream:
+            await loop.sock_connect(upstream, (LOOPBACK, self._target))
+            tasks = [
+                asyncio.create_task(self._carry(near, upstream)),
+                asyncio.create_task(self._carry(upstream, near)),
+            ]
             try:
-                await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             finally:
-                for way in ways:
-                    way.cancel()
-                await asyncio.gather(*ways, return_exceptions=True)
-                self._far.discard(far)
+                for task in tasks:
+                    task.cancel()
+                await asyncio.gather(*tasks, return_exceptions=True)
+                self._far.discard(upstream)
 
-    async def _carry(self, one: socket.socket, other: socket.socket) -> None:
+    async def _carry(self, source: socket.socket, other: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        free_s = woke_s = loop.time()  # when what was read before is on its way
+        free_s = woke_s = loop.time()  # when the data read so far will have been sent
         late: set[asyncio.Task[None]] = set()
         before: asyncio.Task[None] | None = None
-        while data := await loop.sock_recv(one, max(1, int(self.bytes_per_s * TURN_S))):
+        while data := await loop.sock_recv(source, max(1, int(self.bytes_per_s * TURN_S))):
             if other in self._far:
                 self.carried_bytes += len(data)
-            if loop.time() - woke_s > EMPTY_S:  # else it makes up for waking late on a busy machine
+            if loop.time() - woke_s > EMPTY_S:  # otherwise catch up after waking late on a busy machine
                 free_s = loop.time()
             free_s += len(data) / self.bytes_per_s
             await asyncio.sleep(free_s - loop.time())
@@ -110,5 +113,5 @@ class SlowWire:
         await asyncio.sleep(at_s - loop.time())
         if before is not None:
             await before
-        with contextlib.suppress(OSError):  # the connection is over
+        with contextlib.suppress(OSError):  # the connection is closed
             await loop.sock_sendall(other, data)

@@ -16,12 +16,12 @@ DISK_BYTES = 3 << 20
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of its own with little room; skips where none may be mounted."""
-    where = tmp_path / "disk"
-    where.mkdir()
+    """A small tmpfs. Skips the test if mounting is not permitted."""
+    mount_point = tmp_path / "disk"
+    mount_point.mkdir()
     try:
         mount = subprocess.run(
-            ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(where)],
+            ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(mount_point)],
             capture_output=True,
             text=True,
             check=False,
@@ -33,5 +33,5 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
         if in_ci() and os.geteuid() == 0:
             pytest.fail(reason, pytrace=False)
         pytest.skip(reason)
-    yield where
-    subprocess.run(["umount", "--lazy", str(where)], check=True)
+    yield mount_point
+    subprocess.run(["umount", "--lazy", str(mount_point)], check=True)

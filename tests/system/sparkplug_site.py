@@ -8,7 +8,7 @@ from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 
 
 def site(plant: Plant, port: int, **uplink: Any) -> dict[str, Any]:
-    """One plant, one node; each scan is told."""
+    """Return a configuration with one plant and one edge node that publishes every scan."""
     return {
         "version": 1,
         "gateway": {"name": "gw", "site": "north"},

@@ -1,4 +1,4 @@
-"""Alarms of a running gateway: over kills, a broker that is away, a device that is lost, and a reload."""
+"""Alarms of a running gateway across kills, broker outages, device loss and reloads."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
 
 def config(plant: Plant, port: int, **alarm: Any) -> dict[str, Any]:
-    made = site(plant, port)
-    device = made["devices"]["d1"]
+    site_config = site(plant, port)
+    device = site_config["devices"]["d1"]
     device["alarm"] = {"silent": "1s", "priority": "urgent"}
     device["tags"]["sp"] |= {"scan": "fast", "alarm": {"high": 90, "deadband": 5, **alarm}}
-    made["alarms"] = {
+    site_config["alarms"] = {
         "publish": [{"uplink": "broker", "topic": "alarms/{device}/{tag}"}],
         "commands": [{"uplink": "broker", "topic": "people/{gateway}/do", "reply": "people/{gateway}/done"}],
     }
     board = {"uplink": "broker", "topic": "board/{gateway}"}
-    made["notify"] = {"to": {"board": {"mqtt": board, "priority": "low"}}}
-    return made
+    site_config["notify"] = {"to": {"board": {"mqtt": board, "priority": "low"}}}
+    return site_config
 
 
-def test_alarms_reach_people_whatever_happens(
+def test_alarms_survive_kill_device_loss_and_reload(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -46,69 +46,72 @@ def test_alarms_reach_people_whatever_happens(
         pager = PahoListener(broker.port, "alarms/#", name="pager")
         gateway = make_gateway(config(plant, broker.port))
 
-        def tell(*words: str) -> str:
-            done = say("alarms", *words, "--state", str(gateway.state), "--by", "anna")
+        def run_alarms(*args: str) -> str:
+            done = say("alarms", *args, "--state", str(gateway.state), "--by", "anna")
             return done.stdout + done.stderr
 
         def listed() -> dict[str, Any]:
-            return {one["name"]: one for one in gateway.get("/v1/alarms").json["alarms"]}
+            return {entry["name"]: entry for entry in gateway.get("/v1/alarms").json["alarms"]}
 
-        def heard(topic: str, state: str) -> Heard:
+        def await_state(topic: str, state: str) -> Heard:
             return pager.wait_for(
-                lambda one: (one.topic, one.json["state"]) == (topic, state), f"{topic} {state}"
+                lambda received: (received.topic, received.json["state"]) == (topic, state),
+                f"{topic} {state}",
             )
 
         gateway.start()
         plant.setpoints[1, 100] = 95
-        assert heard("alarms/d1/sp", "active").json["value"] == 95
-        assert "is acknowledged" in tell("acknowledge", "d1/sp", "--why", "valve V3")
-        gateway.kill()  # as a power cut right after the answer
+        assert await_state("alarms/d1/sp", "active").json["value"] == 95
+        assert "is acknowledged" in run_alarms("acknowledge", "d1/sp", "--why", "valve V3")
+        gateway.kill()  # like a power cut right after the response
         gateway.start()
         until(lambda: listed()["d1/sp:high"]["quality"] == "good", "the value is read again")
-        found = listed()["d1/sp:high"]
-        assert (found["state"], found["comment"]) == ("acknowledged", "valve V3")
+        alarm = listed()["d1/sp:high"]
+        assert (alarm["state"], alarm["comment"]) == ("acknowledged", "valve V3")
         assert "acknowledged" in say("alarms", "--state", str(gateway.state)).stdout
 
         plant.stop()
-        heard("alarms/d1", "active")
+        await_state("alarms/d1", "active")
         until(lambda: listed()["d1/sp:high"]["quality"].startswith("bad/"), "the value is not known any more")
         assert gateway.status()["services"]["alarms"]["urgent"] == 1
         plant.setpoints[1, 100] = 50
         plant.start()
-        heard("alarms/d1", "cleared")
-        heard("alarms/d1/sp", "normal")
+        await_state("alarms/d1", "cleared")
+        await_state("alarms/d1/sp", "normal")
 
         gateway.configure(config(plant, broker.port, high=40, text="Too full"))
         assert "links_restarted=0" in gateway.reload()
-        again = pager.wait_for(lambda one: one.json.get("text") == "Too full", "the new limit")
-        assert again.json["limit"] == 40
+        updated = pager.wait_for(lambda received: received.json.get("text") == "Too full", "the new limit")
+        assert updated.json["limit"] == 40
         assert gateway.metric('gateway_alarms_active_alarms{priority="medium"}') == 1
-        sequences = [one.json["sequence"] for one in pager.heard if one.json["name"] == "d1/sp:high"]
-        assert list(dict.fromkeys(sequences)) == sorted(set(sequences))  # some come again after a kill
+        sequences = [
+            received.json["sequence"] for received in pager.heard if received.json["name"] == "d1/sp:high"
+        ]
+        assert list(dict.fromkeys(sequences)) == sorted(set(sequences))  # some are resent after a kill
 
 
-def test_people_far_away_acknowledge_by_message(
+def test_alarms_can_be_acknowledged_over_mqtt(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant.setpoints[1, 100] = 50
     with mosquitto(tmp_path) as broker:
-        people = PahoListener(broker.port, "alarms/#", "people/+/done", "board/+", name="people")
+        operator = PahoListener(broker.port, "alarms/#", "people/+/done", "board/+", name="people")
         gateway = make_gateway(config(plant, broker.port))
         gateway.start()
         gateway.await_connected()
 
-        def ask(identity: str, **fields: Any) -> Any:
-            people.publish("people/gw/do", {"id": identity, "name": "d1/sp:high", **fields})
-            return people.wait_for(
-                lambda one: one.json.get("id") == identity, f"an answer to {identity}"
+        def request(identity: str, **fields: Any) -> Any:
+            operator.publish("people/gw/do", {"id": identity, "name": "d1/sp:high", **fields})
+            return operator.wait_for(
+                lambda received: received.json.get("id") == identity, f"an answer to {identity}"
             ).json
 
         def seen(state: str, after: int = 0) -> int:
-            def is_it(one: Heard) -> bool:
-                return one.json.get("state") == state and one.json["sequence"] > after
+            def is_it(received: Heard) -> bool:
+                return received.json.get("state") == state and received.json["sequence"] > after
 
-            return int(people.wait_for(is_it, state).json["sequence"])
+            return int(operator.wait_for(is_it, state).json["sequence"])
 
         plant.setpoints[1, 100] = 95
         first = seen("active")
@@ -116,19 +119,23 @@ def test_people_far_away_acknowledge_by_message(
         over = seen("cleared")
         plant.setpoints[1, 100] = 95
         second = seen("active", over)
-        message = people.wait_for(lambda one: one.topic == "board/gw", "a message for the board").json
+        message = operator.wait_for(
+            lambda received: received.topic == "board/gw", "a message for the board"
+        ).json
         assert message["alarms"][0]["alarm"]["name"] == "d1/sp:high"
-        assert "became active again" in ask("a", do="acknowledge", sequence=first)["error"]
-        done = ask("b", do="acknowledge", sequence=second, by="anna", why="seen")
-        assert [one["state"] for one in done["alarms"]] == ["acknowledged"]
+        assert "has become active again" in request("a", do="acknowledge", sequence=first)["error"]
+        done = request("b", do="acknowledge", sequence=second, by="anna", why="seen")
+        assert [entry["state"] for entry in done["alarms"]] == ["acknowledged"]
         assert gateway.audit("alarms")[-1]["by"] == "anna (uplink:broker)"
-        assert "expected one of acknowledge" in ask("c", do="destroy")["error"]
-        people.publish("people/gw/do", "no object")
-        people.wait_for(lambda one: "found no object" in one.json.get("error", ""), "a refusal")
+        assert "expected one of acknowledge" in request("c", do="destroy")["error"]
+        operator.publish("people/gw/do", "no object")
+        operator.wait_for(
+            lambda received: "found another JSON type" in received.json.get("error", ""), "a refusal"
+        )
 
 
 @pytest.mark.long
-def test_no_change_is_lost_while_the_broker_is_away(
+def test_no_alarm_change_is_lost_during_broker_outage(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -139,7 +146,7 @@ def test_no_change_is_lost_while_the_broker_is_away(
         gateway.await_connected()
 
     def is_active() -> bool:
-        return any(one["active"] for one in gateway.get("/v1/alarms").json["alarms"])
+        return any(entry["active"] for entry in gateway.get("/v1/alarms").json["alarms"])
 
     for _ in range(3):
         plant.setpoints[1, 100] = 95
@@ -152,25 +159,23 @@ def test_no_change_is_lost_while_the_broker_is_away(
         pager = PahoListener(broker.port, "alarms/#", name="pager")
         gateway.configure(config(plant, broker.port))
         gateway.start()
-        until(lambda: len({one.json["sequence"] for one in pager.heard}) >= 6, "each change")
-        states = {one.json["sequence"]: one.json["state"] for one in pager.heard}
+        until(lambda: len({received.json["sequence"] for received in pager.heard}) >= 6, "each change")
+        states = {received.json["sequence"]: received.json["state"] for received in pager.heard}
         assert [states[number] for number in sorted(states)][:6] == ["active", "cleared"] * 3
 
 
 @pytest.mark.long
-def test_an_opc_ua_client_acknowledges_what_the_gateway_watches(
-    plant: Plant, make_gateway: Callable[..., Gateway]
-) -> None:
+def test_opc_ua_client_acknowledges_an_alarm(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     require("asyncua")
     from asyncua import Client, ua
 
     plant.setpoints[1, 100] = 50
-    made = config(plant, plant.port)  # without an uplink, see below
-    made |= {"uplinks": {}, "publish": [], "commands": [], "alarms": {}, "notify": {}}
+    site_config = config(plant, plant.port)  # without an uplink, see below
+    site_config |= {"uplinks": {}, "publish": [], "commands": [], "alarms": {}, "notify": {}}
     server = {"driver": "opcua", "role": "server", "listen": "127.0.0.1:0", "security": "none"}
-    made["links"]["hmi"] = {**server, "anonymous": "operator"}
-    made["expose"] = [{"link": "hmi", "points": {"d1/sp": {}}}]
-    gateway = make_gateway(made)
+    site_config["links"]["hmi"] = {**server, "anonymous": "operator"}
+    site_config["expose"] = [{"link": "hmi", "points": {"d1/sp": {}}}]
+    gateway = make_gateway(site_config)
     gateway.start()
     port = gateway.server_port()
     events: asyncio.Queue[Any] = asyncio.Queue()
@@ -204,20 +209,22 @@ def test_an_opc_ua_client_acknowledges_what_the_gateway_watches(
 
 
 @pytest.mark.long
-def test_faults_that_an_engine_reports_are_in_the_list(make_gateway: Callable[..., Gateway]) -> None:
+def test_j1939_faults_appear_as_alarms(make_gateway: Callable[..., Gateway]) -> None:
     low_oil, nothing = "00FF64000101FFFF", "00FF00000000FFFF"  # DM1: SPN 100, FMI 1; no fault
-    with slcan_wire() as (here, there):
-        gateway = make_gateway(can_site(here, {"engine": {"source": 0, "tags": {"faults": {"at": "dm1"}}}}))
+    with slcan_wire() as (gateway_end, engine_end):
+        gateway = make_gateway(
+            can_site(gateway_end, {"engine": {"source": 0, "tags": {"faults": {"at": "dm1"}}}})
+        )
         gateway.start()
         until(lambda: gateway.link("truck")["state"] == "up", "the bus is open")
 
-        def found(data: str) -> list[tuple[str, str]]:
-            with Path(there).open("wb", buffering=0) as bus:
+        def alarms_after(data: str) -> list[tuple[str, str]]:
+            with Path(engine_end).open("wb", buffering=0) as bus:
                 bus.write(f"T18FECA008{data}\r".encode())
-            return [(one["name"], one["state"]) for one in gateway.get("/v1/alarms").json["alarms"]]
+            return [(entry["name"], entry["state"]) for entry in gateway.get("/v1/alarms").json["alarms"]]
 
-        until(lambda: found(low_oil) == [("engine:spn 100 fmi 1", "active")], "the fault")
-        until(lambda: found(nothing) == [("engine:spn 100 fmi 1", "cleared")], "its end")
-        said = say("alarms", "acknowledge", "engine", "--state", str(gateway.state))
-        assert said.stdout == "engine:spn 100 fmi 1 is normal\n"
-        assert found(nothing) == []
+        until(lambda: alarms_after(low_oil) == [("engine:spn 100 fmi 1", "active")], "the fault")
+        until(lambda: alarms_after(nothing) == [("engine:spn 100 fmi 1", "cleared")], "its end")
+        result = say("alarms", "acknowledge", "engine", "--state", str(gateway.state))
+        assert result.stdout == "engine:spn 100 fmi 1 is normal\n"
+        assert alarms_after(nothing) == []

@@ -1,4 +1,4 @@
-"""A full line falls from LTE to 15 kB/s: how long alarms take, with and without a connection of their own."""
+"""Alarm latency, with and without a dedicated connection, when a saturated link drops from LTE to 15 kB/s."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import until
 
 LTE, EDGE = 2_500_000, 15_000  # bytes a second
-MODEM_BYTES = 64_000  # four seconds of the slow line
+MODEM_BYTES = 64_000  # four seconds at the slow rate
 PORT, DEVICES, REGISTERS = 1883, 20, 100
-UNDER_WAY = 50  # messages of 6 kB: a little more than a round trip of the fast line
+UNDER_WAY = 50  # 6 kB messages in flight: slightly more than one round trip at the fast rate
 WATCHED_S = 5
-TRIPS_MAX = 4  # through the full modem: it drops packets of alarms too, and TCP sends them again
-FALLS_MAX = 4  # on a busy machine the line is not always full at the moment of a fall
+TRIPS_MAX = 4  # passes through the full modem, which also drops alarm packets that TCP must retransmit
+FALLS_MAX = 4  # on a busy machine the link is not always saturated when the rate drops
 FILL_S = 30
-SLOWNESS_MAX = 2  # of a machine that must be able to fill the fast line
+SLOWNESS_MAX = 2  # up to this slowdown, the machine must be able to saturate the fast link
 
 
 def site(plant_port: int) -> dict[str, Any]:
-    """More values than the line carries, and each second an alarm, which goes both ways."""
+    """Return a configuration that saturates the link and sends one alarm per second over both uplinks."""
     tags = {f"r{number:055}": {"at": f"hr:{number}", "type": "uint16"} for number in range(REGISTERS)}
     devices = {f"d{unit}": {"link": "plant", "unit": unit, "use": "unit"} for unit in range(1, DEVICES + 1)}
     bell = {"at": "hr:0", "type": "uint16", "scan": "seldom", "priority": "alarm"}
@@ -69,31 +69,31 @@ def line() -> Iterator[PacketLine]:
             if in_ci() and os.geteuid() == 0:
                 raise
             pytest.skip(f"no network namespace with a TUN device here: {error}")
-        made = PacketLine(device, PORT, bytes_per_s=LTE, delay_s=0.05, queue_bytes=LTE)
-        yield stack.enter_context(running(made))
+        packet_line = PacketLine(device, PORT, bytes_per_s=LTE, delay_s=0.05, queue_bytes=LTE)
+        yield stack.enter_context(running(packet_line))
 
 
 def longest_waits_s(listener: PahoListener, from_s: float) -> dict[str, float]:
-    """By uplink: from reading to the subscriber, of the alarms in the seconds that follow."""
+    """Return each uplink's maximum alarm latency, from read to subscriber, over the next few seconds."""
     waits: dict[str, list[float]] = {"cloud": [], "urgent": []}
     seen, through = len(listener.heard), set()
 
     def are_through() -> bool:
         nonlocal seen
-        for one in listener.heard[seen:]:
+        for message in listener.heard[seen:]:
             seen += 1
-            name, read_s = one.topic.removeprefix("alarm/"), one.json["t"] / 1_000
+            name, read_s = message.topic.removeprefix("alarm/"), message.json["t"] / 1_000
             waits[name].append(time.time() - read_s)
             if read_s > from_s + WATCHED_S:
                 through.add(name)
         return through == waits.keys()
 
     until(are_through, "alarms from after the fall", within_s=90)
-    return {name: max(own) for name, own in waits.items()}
+    return {name: max(latencies) for name, latencies in waits.items()}
 
 
 def fill(gateway: Gateway, line: PacketLine) -> bool:
-    """Make the line fast, and wait until it is full. False where this machine is too slow for that now."""
+    """Raise the rate and wait until the link is saturated. Return False if this machine is too slow."""
     line.bytes_per_s, line.queue_bytes = LTE, LTE
     give_up_s, slowest = time.monotonic() + FILL_S, 1.0
     while (uplink := gateway.uplink("cloud"))["in_flight"] <= UNDER_WAY:
@@ -106,7 +106,7 @@ def fill(gateway: Gateway, line: PacketLine) -> bool:
 
 
 def fall(line: PacketLine, listener: PahoListener) -> dict[str, float]:
-    """Make the line slow. As `longest_waits_s`."""
+    """Lower the rate and return `longest_waits_s`."""
     line.bytes_per_s, line.queue_bytes = EDGE, MODEM_BYTES
     return longest_waits_s(listener, time.time())
 
@@ -115,7 +115,7 @@ def fall(line: PacketLine, listener: PahoListener) -> dict[str, float]:
 @pytest.mark.kills
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_on_their_own_connection_they_wait_for_the_modem_only(tmp_path: Path, line: PacketLine) -> None:
+def test_alarms_on_dedicated_connection_only_wait_for_the_modem(tmp_path: Path, line: PacketLine) -> None:
     require("paho")
     with (
         mosquitto(tmp_path, f"max_inflight_messages 0\nlistener {PORT} {NEAR}") as broker,
@@ -134,7 +134,7 @@ def test_on_their_own_connection_they_wait_for_the_modem_only(tmp_path: Path, li
                 assert waits_s["urgent"] < TRIPS_MAX * MODEM_BYTES / EDGE + patience(2)
                 if (
                     waits_s["cloud"] > 3 * waits_s["urgent"] or not is_full
-                ):  # then there is nothing to compare
+                ):  # an unsaturated link allows no comparison
                     break
             else:
                 pytest.fail("too little was under way to tell the two apart")

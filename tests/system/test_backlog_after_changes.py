@@ -1,4 +1,4 @@
-"""A change or its rollback does not abandon what the gateway has accepted."""
+"""A configuration change or its rollback does not abandon accepted data."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def warnings(gateway: Gateway) -> str:
         pytest.param({"uplink": "broker", "match": ["d1/*"]}, False, marks=pytest.mark.long),
     ],
 )
-def test_the_restored_rule_delivers_the_values_of_the_trial(
+def test_restored_rule_delivers_values_buffered_before_rollback(
     change: dict[str, Any],
     by_restart: bool,
     tmp_path: Path,
@@ -69,7 +69,7 @@ def test_the_restored_rule_delivers_the_values_of_the_trial(
 
 
 @pytest.mark.long
-def test_health_names_a_backlog_that_nothing_delivers(
+def test_health_warns_of_an_orphaned_backlog(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     config = site({"d1": plant}, dead_port())
@@ -78,7 +78,7 @@ def test_health_names_a_backlog_that_nothing_delivers(
     await_backlog(gateway)
     gateway.configure(config | {"uplinks": {}, "publish": []})
     gateway.reload()
-    until(lambda: "wait for uplink broker, which was removed" in warnings(gateway), "the warning")
+    until(lambda: "are waiting for uplink broker, which was removed" in warnings(gateway), "the warning")
     gateway.configure(config)
     gateway.reload()
     until(lambda: "removed" not in warnings(gateway), "its end")

@@ -1,4 +1,4 @@
-"""Bridges between devices and servers nobody here wrote the other end of: values there, commands back."""
+"""Bridges between devices and servers, tested with a third-party client: values forward, commands back."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TABLE = Table.HOLDING_REGISTERS
 
 
 def site(pumps: Plant, board: Plant, *, timeout: str = ANSWERS_WITHIN) -> dict[str, Any]:
-    """Pumps, a board that shows their speed in Hz, and a server for a control room."""
+    """Return a configuration with pumps, a board that shows their speed in Hz, and a control room server."""
     link = {
         "driver": "modbus",
         "timeout": timeout,
@@ -69,13 +69,13 @@ def site(pumps: Plant, board: Plant, *, timeout: str = ANSWERS_WITHIN) -> dict[s
 
 
 def bridge_of(gateway: Gateway) -> Any:
-    """What the status says of the one to the board."""
-    (one,) = gateway.status()["bridges"]
-    return one
+    """Return the status of the bridge to the board."""
+    (bridge,) = gateway.status()["bridges"]
+    return bridge
 
 
 def shown(board: Plant) -> float:
-    """The speed on the board, in Hz."""
+    """Return the speed on the board, in Hz."""
     data = board.read_registers(1, TABLE, 100, 2)
     assert isinstance(data, bytes)
     return float(struct.unpack(">f", data)[0])
@@ -83,13 +83,13 @@ def shown(board: Plant) -> float:
 
 @pytest.fixture
 def board(background: Background) -> Plant:
-    """Another device on another wire."""
-    made = Plant(background)
-    made.start()
-    return made
+    """A second device on a separate link."""
+    device = Plant(background)
+    device.start()
+    return device
 
 
-def test_values_go_to_a_device_and_to_a_server_and_commands_come_back(
+def test_bridge_forwards_values_and_routes_commands_back(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(plant, board))
@@ -101,8 +101,8 @@ def test_values_go_to_a_device_and_to_a_server_and_commands_come_back(
     assert client.connect()
 
     def speed() -> float:
-        answer = client.read_holding_registers(10, count=2, device_id=1)
-        return -1.0 if answer.isError() else struct.unpack(">f", struct.pack(">2H", *answer.registers))[0]
+        response = client.read_holding_registers(10, count=2, device_id=1)
+        return -1.0 if response.isError() else struct.unpack(">f", struct.pack(">2H", *response.registers))[0]
 
     until(lambda: speed() == 25.0, "25 Hz at the server")
     assert not client.write_registers(
@@ -116,13 +116,13 @@ def test_values_go_to_a_device_and_to_a_server_and_commands_come_back(
 
     def sent() -> list[Any]:
         lines = gateway.audit("bridges")
-        return [(one["target"], one["value"]) for one in lines if one["outcome"] == "sent"]
+        return [(record["target"], record["value"]) for record in lines if record["outcome"] == "sent"]
 
     until(lambda: {("show-1/speed", 50.0), ("show-1/ok", True)} <= {*sent()}, "the outcomes are written down")
     assert sent().count(("show-1/ok", True)) == 1, "the quality is written when it changes"
 
 
-def test_a_dead_source_is_said_and_a_target_that_comes_back_gets_what_is_now(
+def test_lost_source_is_flagged_and_reconnected_target_gets_latest_value(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(plant, board))
@@ -135,11 +135,12 @@ def test_a_dead_source_is_said_and_a_target_that_comes_back_gets_what_is_now(
     assert bridge_of(gateway)["trouble"] == ""
     for speed in (1200, 1800, 2400):
         plant._write(1, 100, speed)
-        until(lambda: gateway.points()["pump-1/speed"]["value"] == speed, "read")  # noqa: B023 - waited for here
+        # waited for here
+        until(lambda: gateway.points()["pump-1/speed"]["value"] == speed, "read")  # noqa: B023
     until(lambda: bridge_of(gateway)["states"] == {"sent": 1, "waiting": 1}, "what cannot be written waits")
-    said = bridge_of(gateway)
-    assert said["targets"] == 2
-    assert said["trouble"].startswith("show-1/speed: ")
+    status = bridge_of(gateway)
+    assert status["targets"] == 2
+    assert status["trouble"].startswith("show-1/speed: ")
     assert 'gateway_bridge_targets{state="waiting"} 1' in gateway.get("/metrics").body.decode()
     assert gateway.metric("gateway_bridge_waiting_values") == 1
     writes = len(board.writes)
@@ -154,7 +155,7 @@ def test_a_dead_source_is_said_and_a_target_that_comes_back_gets_what_is_now(
 
 
 @pytest.mark.long
-def test_a_reload_writes_only_for_what_is_new(
+def test_reload_writes_only_for_new_bridges(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     config = site(plant, board)
@@ -171,7 +172,7 @@ def test_a_reload_writes_only_for_what_is_new(
     config["devices"]["other"] = {"link": "more", "unit": 1, "tags": tags}
     config["bridge"].insert(0, {"from": "pump-1/speed", "to": "other/rpm"})
     gateway.configure(config)
-    assert "taken over" in gateway.reload()
+    assert "configuration applied" in gateway.reload()
     until(lambda: board.setpoints.get((1, 110)) == 600, "the new bridge writes at once")
     assert [(register, value) for _unit, register, value in board.writes[writes:]] == [(110, 600)]
     plant._write(1, 100, 1200)
@@ -185,16 +186,16 @@ def test_a_reload_writes_only_for_what_is_new(
 
 
 @pytest.mark.long
-def test_the_example_runs_as_it_is(make_gateway: Callable[..., Gateway]) -> None:
-    """But for its ports: other tests run at the same time."""
+def test_example_configuration_runs(make_gateway: Callable[..., Gateway]) -> None:
+    """Only the ports are changed, because other tests run concurrently."""
     example = ROOT / "configs" / "bridge"
     with simulator("--map", str(example), "--listen", "127.0.0.1:0", links=2) as controllers:
         text = (example / "gateway.yaml").read_text()
         ports = ("18080", "5030", "5020", "5021")
-        found = ("0", "0", *(address.rpartition(":")[2] for address in controllers.addresses))
-        for port, own in zip(ports, found, strict=True):
+        test_ports = ("0", "0", *(address.rpartition(":")[2] for address in controllers.addresses))
+        for port, test_port in zip(ports, test_ports, strict=True):
             assert f"127.0.0.1:{port}" in text
-            text = text.replace(f'"127.0.0.1:{port}"', f'"127.0.0.1:{own}"')
+            text = text.replace(f'"127.0.0.1:{port}"', f'"127.0.0.1:{test_port}"')
         gateway = make_gateway()
         (gateway.config_dir / "gateway.yaml").write_text(text)
         gateway.start()
@@ -212,7 +213,7 @@ def test_the_example_runs_as_it_is(make_gateway: Callable[..., Gateway]) -> None
 
 
 @pytest.mark.long
-def test_what_people_substituted_goes_over_a_bridge_also_after_a_restart(
+def test_substituted_value_is_bridged_also_after_restart(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     config = site(plant, board)
@@ -229,7 +230,7 @@ def test_what_people_substituted_goes_over_a_bridge_also_after_a_restart(
     until(lambda: shown(board) == 30.0, "and again")
 
 
-def test_a_write_that_got_lost_is_done_once_the_target_shows_that_it_was_not(
+def test_lost_write_is_retried_after_target_shows_old_value(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(plant, board, timeout="300ms"))

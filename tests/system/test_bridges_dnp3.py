@@ -1,4 +1,6 @@
-"""Bridges between Modbus and DNP3, both ways, and through from outstation to master, opendnp3 at each end."""
+"""Bridges between Modbus and DNP3 in both directions, and from outstation to master, with opendnp3 at each
+end.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ HR = Table.HOLDING_REGISTERS
 
 
 def site(plant: Plant, outstation: int) -> dict[str, Any]:
-    """A bay and a PLC, each of which has what the other one shows, and a control room."""
+    """Return a configuration with a bay and a PLC that exchange values, and a control room."""
     switch = {"write": {"mode": "sbo"}}
     operated = {"write": True, "select": True}
     return {
@@ -78,9 +80,9 @@ def bay() -> Iterator[tuple[Peer104, int]]:
     """opendnp3 as the outstation in the bay, and its port."""
     require("opendnp3")
     port = free_port()
-    made = Peer104("outstation", port, program=PROGRAM)
-    yield made, port
-    made.close()
+    peer = Peer104("outstation", port, program=PROGRAM)
+    yield peer, port
+    peer.close()
 
 
 def test_a_bay_a_plc_and_a_control_room_share_values_and_controls(
@@ -89,54 +91,58 @@ def test_a_bay_a_plc_and_a_control_room_share_values_and_controls(
     outstation, port = bay
     gateway = make_gateway(site(plant, port))
     gateway.start()
-    room = Dnp3Master(gateway.server_port())
+    master = Dnp3Master(gateway.server_port())
     try:
-        until(lambda: room.has_done("ENABLE_UNSOLICITED"), "the room has started up")
+        until(lambda: master.has_done("ENABLE_UNSOLICITED"), "the room has started up")
         plant._write(1, 100, 215)
-        until(lambda: 21.5 in room.values("Analog", 1, is_event=True), "PLC → room")
-        until(lambda: any(one.get("value") == 430 for one in commands(outstation, 1)), "PLC → bay")
-        assert room.order("direct AnalogOutputFloat32 2 2.25")["points"] == [[2, "SUCCESS", "SUCCESS"]]
+        until(lambda: 21.5 in master.values("Analog", 1, is_event=True), "PLC → room")
+        until(lambda: any(entry.get("value") == 430 for entry in commands(outstation, 1)), "PLC → bay")
+        assert master.order("direct AnalogOutputFloat32 2 2.25")["points"] == [[2, "SUCCESS", "SUCCESS"]]
         data = plant.read_registers(1, HR, 102, 2)
         assert isinstance(data, bytes)
         assert struct.unpack(">f", data) == (2.25,), "room → PLC"
-        outstation.tell("set analog 1 3 9 0")  # online, remote forced; it sends whole numbers without a time
-        (told,) = until(lambda: [one for one in events(room, 5) if one["is_"] == 3], "bay → room")
-        assert told["flags"] == 9, "as the bay has them"
+        outstation.tell("set analog 1 3 9 0")  # online, remote forced; it sends integers without a timestamp
+        (event,) = until(lambda: [entry for entry in events(master, 5) if entry["is_"] == 3], "bay → room")
+        assert event["flags"] == 9, "as the bay has them"
         outstation.tell("set analog 1 4 1 0")
         until(lambda: plant.setpoints.get((1, 110)) == 0x4080, "bay → PLC")
-        controls_of_the_room(gateway, outstation, room)
+        controls_of_the_room(gateway, outstation, master)
     finally:
-        room.close()
+        master.close()
 
 
-def controls_of_the_room(gateway: Gateway, outstation: Peer104, room: Dnp3Master) -> None:
-    """The room's selection is confirmed after the bay's, and refusals are the bay's own."""
-    assert room.order("sbo crob 2 3")["points"] == [[2, "SUCCESS", "SUCCESS"]]
+def controls_of_the_room(gateway: Gateway, outstation: Peer104, master: Dnp3Master) -> None:
+    """Check that a select is confirmed only after the bay's, and that the bay's rejections are passed on."""
+    assert master.order("sbo crob 2 3")["points"] == [[2, "SUCCESS", "SUCCESS"]]
 
-    def did() -> list[str]:
-        return [next(iter(one)) for one in outstation.said if 2 in (one.get("select"), one.get("operate"))]
+    def operations() -> list[str]:
+        return [
+            next(iter(entry)) for entry in outstation.said if 2 in (entry.get("select"), entry.get("operate"))
+        ]
 
-    until(lambda: "operate" in did(), "the bay has told it")
-    assert did() == ["select", "operate"]
+    until(lambda: "operate" in operations(), "the bay has told it")
+    assert operations() == ["select", "operate"]
     steps = [
-        (one.get("step", ""), one["outcome"]) for one in gateway.audit() if one["target"] == "bay/breaker"
+        (record.get("step", ""), record["outcome"])
+        for record in gateway.audit()
+        if record["target"] == "bay/breaker"
     ]
     assert steps[:2] == [("select", "accepted"), ("", "accepted")]
-    assert room.order("direct crob 4 3")["points"] == [[4, "SUCCESS", "LOCAL"]], "of the operation"
-    ((_index, state, said),) = room.order("sbo AnalogOutputInt32 4 1")["points"]
-    assert (state, said) == ("SELECT_FAIL", "OUT_OF_RANGE"), "of the selection"
+    assert master.order("direct crob 4 3")["points"] == [[4, "SUCCESS", "LOCAL"]], "of the operation"
+    ((_index, state, status),) = master.order("sbo AnalogOutputInt32 4 1")["points"]
+    assert (state, status) == ("SELECT_FAIL", "OUT_OF_RANGE"), "of the selection"
     assert gateway.get("/metrics").code == 200
 
 
 def commands(outstation: Peer104, index: int) -> list[dict[str, Any]]:
-    """What an output was told."""
-    return [one for one in list(outstation.said) if one.get("operate") == index]
+    """Return the operations that an output received."""
+    return [entry for entry in list(outstation.said) if entry.get("operate") == index]
 
 
-def events(room: Dnp3Master, index: int) -> list[dict[str, Any]]:
-    """Of an analog input."""
+def events(master: Dnp3Master, index: int) -> list[dict[str, Any]]:
+    """Return the events of an analog input."""
     return [
-        one
-        for one in list(room.said)
-        if one.get("value") == "Analog" and one["index"] == index and one["is_event"]
+        entry
+        for entry in list(master.said)
+        if entry.get("value") == "Analog" and entry["index"] == index and entry["is_event"]
     ]

@@ -1,4 +1,4 @@
-"""Bridges between Modbus and IEC 60870-5-104, both ways, c104 at each end of the latter."""
+"""Bridges between Modbus and IEC 60870-5-104 in both directions, with c104 as station and control centre."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ STATION = 47  # of c104, at both ends
 SPONTANEOUS = 3
 INVALID, SUBSTITUTED = 0x80, 0x20
 HR = Table.HOLDING_REGISTERS
-WHEN = "2026-03-04T05:06:07.890"  # of every event of the station
+WHEN = "2026-03-04T05:06:07.890"  # timestamp of all of the station's events
 
 
 def site(plant: Plant, station: int) -> dict[str, Any]:
-    """A substation and a PLC, each of which has what the other one shows; a control room and an HMI."""
+    """Return a configuration with a substation and a PLC that exchange values, a control room and an HMI."""
     link = {
         "driver": "modbus",
         "timeout": ANSWERS_WITHIN,
@@ -78,7 +78,7 @@ def site(plant: Plant, station: int) -> dict[str, Any]:
             # PLC → control room, and back
             {"from": "plc/level", "to": {"point": "room/100", **room, "type": "float"}, "expr": "value / 10"},
             {"from": "plc/limit", "to": {"point": "room/2050", **room, "type": "float", "write": True}},
-            # substation → control room, its selections and its times
+            # substation → control room, with selects and timestamps
             {"from": "bay/amps", "to": {"point": "room/200", **room, "type": "float"}},
             {"from": "bay/breaker", "to": {"point": "room/2998", **breaker}},
             {"from": "bay/stuck", "to": {"point": "room/2045", **room, "type": "single", "write": True}},
@@ -94,13 +94,13 @@ def site(plant: Plant, station: int) -> dict[str, Any]:
 def bay() -> Iterator[tuple[StationOf104, int]]:
     """The substation, and its port."""
     port = free_port()
-    made = StationOf104(port)
-    yield made, port
-    made.close()
+    station = StationOf104(port)
+    yield station, port
+    station.close()
 
 
 def single(plant: Plant, register: int) -> float:
-    """A float of the PLC."""
+    """Read a float from the PLC."""
     data = plant.read_registers(1, HR, register, 2)
     assert isinstance(data, bytes)
     return float(struct.unpack(">f", data)[0])
@@ -112,66 +112,79 @@ def test_a_substation_a_plc_and_a_control_room_share_values_and_commands(
     station, port = bay
     gateway = make_gateway(site(plant, port))
     gateway.start()
-    room = ControlCentre(gateway.server_port("room"))
+    centre = ControlCentre(gateway.server_port("room"))
     hmi = ModbusTcpClient(LOOPBACK, port=gateway.server_port("hmi"), timeout=patience(5))
     try:
-        assert room.order("unmute")
+        assert centre.order("unmute")
         assert hmi.connect()
-        from_a_plc(plant, station, room)
-        from_a_substation(plant, station, room)
-        commands_with_selections(gateway, station, room, hmi)
+        from_a_plc(plant, station, centre)
+        from_a_substation(plant, station, centre)
+        commands_with_selections(gateway, station, centre, hmi)
         assert gateway.get("/metrics").code == 200
     finally:
-        room.close()
+        centre.close()
         hmi.close()
 
 
-def from_a_plc(plant: Plant, station: StationOf104, room: ControlCentre) -> None:
-    """A register is an event with a time in the control room, and a set-point of the substation."""
+def from_a_plc(plant: Plant, station: StationOf104, centre: ControlCentre) -> None:
+    """Check that a register becomes a timestamped event in the control room and a set-point in the
+    substation.
+    """
     levels = itertools.count()
 
-    def is_met() -> bool:  # c104 says nothing of an object that it meets behind another one
+    def is_met() -> bool:  # c104 does not report a new object that follows another one in the same message
         plant._write(1, 100, next(levels) % 100)
-        return bool(room.values(100))
+        return bool(centre.values(100))
 
     until(is_met, "the room knows the level")
     plant._write(1, 100, 215)
-    (told,) = until(lambda: [one for one in room.values(100) if one["actual"] == 21.5], "21.5 in the room")
-    assert (told["value"], told["cause"], told["quality"]) == ("M_ME_TF_1", SPONTANEOUS, 0)
-    assert told["recorded_at"] is not None
-    until(lambda: [one["target"] for one in station.commands(2050)][-1:] == [430.0], "430 in the substation")
-    assert room.order("C_SE_NC_1"), "and back: a set-point from the room"
+    (event,) = until(
+        lambda: [value for value in centre.values(100) if value["actual"] == 21.5], "21.5 in the room"
+    )
+    assert (event["value"], event["cause"], event["quality"]) == ("M_ME_TF_1", SPONTANEOUS, 0)
+    assert event["recorded_at"] is not None
+    until(
+        lambda: [command["target"] for command in station.commands(2050)][-1:] == [430.0],
+        "430 in the substation",
+    )
+    assert centre.order("C_SE_NC_1"), "and back: a set-point from the room"
     assert single(plant, 102) == 2.25
 
 
-def from_a_substation(plant: Plant, station: StationOf104, room: ControlCentre) -> None:
-    """An event stays one, with the time and the flags of the station; a register gets what is good."""
-    begin = len(room.values(200))
+def from_a_substation(plant: Plant, station: StationOf104, centre: ControlCentre) -> None:
+    """Check that events keep the station's timestamp and flags, and that registers only get good values."""
+    start = len(centre.values(200))
     station.tell("spontaneous")
-    (told, *_) = until(lambda: room.values(200)[begin:], "an event")
-    assert (told["quality"], told["recorded_at"]) == (INVALID | SUBSTITUTED, WHEN)
+    (event, *_) = until(lambda: centre.values(200)[start:], "an event")
+    assert (event["quality"], event["recorded_at"]) == (INVALID | SUBSTITUTED, WHEN)
     until(lambda: plant.setpoints.get((1, 112)) == 2, "the register beside it says that it is bad")
     assert (1, 110) not in plant.setpoints, "nothing was written that is no value"
     station.tell("good")
     station.tell("spontaneous")
-    (told,) = until(lambda: [one for one in room.values(200) if one["actual"] == 3.5], "3.5 in the room")
-    assert (told["value"], told["cause"], told["quality"]) == ("M_ME_TF_1", SPONTANEOUS, 0)
-    assert told["recorded_at"] == WHEN
+    (event,) = until(
+        lambda: [value for value in centre.values(200) if value["actual"] == 3.5], "3.5 in the room"
+    )
+    assert (event["value"], event["cause"], event["quality"]) == ("M_ME_TF_1", SPONTANEOUS, 0)
+    assert event["recorded_at"] == WHEN
     until(lambda: plant.setpoints.get((1, 112)) == 0 and single(plant, 110) == 3.5, "the register is good")
 
 
 def commands_with_selections(
-    gateway: Gateway, station: StationOf104, room: ControlCentre, hmi: ModbusTcpClient
+    gateway: Gateway, station: StationOf104, centre: ControlCentre, hmi: ModbusTcpClient
 ) -> None:
-    """The room's selection is confirmed after the substation's; for Modbus, which has none, we select."""
-    assert room.order("careful")
+    """Check that a select is confirmed only after the substation's, and that the gateway selects on behalf of
+    Modbus.
+    """
+    assert centre.order("careful")
     steps = [
-        (one.get("step", ""), one["outcome"]) for one in gateway.audit() if one["target"] == "bay/breaker"
+        (record.get("step", ""), record["outcome"])
+        for record in gateway.audit()
+        if record["target"] == "bay/breaker"
     ]
     assert steps[:2] == [("select", "accepted"), ("", "accepted")]
     until(lambda: len(station.commands(2998)) == 1, "c104 takes an execute only after its selection")
     assert not hmi.write_register(0, 2, device_id=1).isError()
     until(lambda: len(station.commands(2998)) == 2, "the breaker from Modbus")
     assert hmi.write_register(0, 3, device_id=1).exception_code == 3, "no state that a breaker can be told"
-    assert not room.order("C_SC_NA_1"), "what the substation refuses is refused in the room"
+    assert not centre.order("C_SC_NA_1"), "what the substation refuses is refused in the room"
     until(lambda: len(station.commands(2999)) == 1, "which was asked")

@@ -1,4 +1,4 @@
-"""CAN from a bus between processes to the journal and MQTT, and set-points back."""
+"""CAN values from an inter-process bus to the journal and MQTT, and set-points back."""
 
 from __future__ import annotations
 
@@ -27,17 +27,17 @@ from tests.system.waiting import ROOT, until
 
 SHARED = ROOT.parent / "shared" / "can"
 LAST = {"coolant": 85, "fuel-temperature": 41, "hours": 219.2, "point5": 1566.5}
-"""What the tractor said last."""
+"""The last values in the tractor recording."""
 ADAPTER = ("--interface", "slcan", "--set", "sleep_after_open=0", "--transmit")
 
 
-def command(*words: object) -> list[str]:
-    """`gateway WORDS…`."""
-    return [sys.executable, "-m", "gateway.cli.main", *map(str, words)]
+def command(*args: object) -> list[str]:
+    """Return the command line for `gateway` with these arguments."""
+    return [sys.executable, "-m", "gateway.cli.main", *map(str, args)]
 
 
 def changes(values: list[Any]) -> list[Any]:
-    """Without repetitions."""
+    """Remove consecutive duplicates."""
     return [value for value, _ in groupby(values)]
 
 
@@ -56,15 +56,15 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
     }
     lines = (SHARED / "logs" / "tractor.expected.jsonl").read_text().splitlines()
     curve = [json.loads(line)["value"]["EngineSpeedAtPoint5"] for line in lines]
-    with mosquitto(tmp_path) as broker, slcan_wire() as (here, there):
+    with mosquitto(tmp_path) as broker, slcan_wire() as (gateway_end, peer_end):
         listener = PahoListener(broker.port, "engine/#")
         devices = {"engine": {"source": 0, "tags": tags}}
         database = [str(SHARED / "dbc" / "css" / "tp_j1939.dbc")]
-        gateway = make_gateway(site(here, devices, broker=broker.port, database=database))
+        gateway = make_gateway(site(gateway_end, devices, broker=broker.port, database=database))
         gateway.start()
         until(lambda: gateway.link("truck")["state"] == "up", "the bus is open")
         replay = command(
-            "can", "replay", SHARED / "logs" / f"tractor.{ending}", there, *ADAPTER, "--speed", 60
+            "can", "replay", SHARED / "logs" / f"tractor.{ending}", peer_end, *ADAPTER, "--speed", 60
         )
         done = subprocess.run(
             replay, check=True, capture_output=True, text=True, cwd=ROOT, timeout=patience(30)
@@ -74,7 +74,8 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
         assert gateway.link("truck")["counters"]["long messages"] == len(curve)
         until(
             lambda: all(
-                any(one.json["v"] == LAST[tag] for one in listener.on(f"engine/{tag}")) for tag in LAST
+                any(message.json["v"] == LAST[tag] for message in listener.on(f"engine/{tag}"))
+                for tag in LAST
             ),
             "the last values on MQTT",
         )
@@ -86,15 +87,17 @@ def test_a_tractor_gives_the_same_values_from_each_recording(
             if not quality:
                 stored[point.tag].append(value)
     assert {tag: values[-1] for tag, values in stored.items()} == LAST
-    assert set(stored["point5"]) <= set(curve)  # a value that lasted for 5 ms may be between two scans
+    assert set(stored["point5"]) <= set(curve)  # a value that lasted 5 ms may fall between two scans
     for tag, values in stored.items():
-        heard = [one.json["v"] for one in listener.on(f"engine/{tag}") if one.json["q"] == "good"]
-        assert changes(heard) == changes(values)
+        received = [
+            message.json["v"] for message in listener.on(f"engine/{tag}") if message.json["q"] == "good"
+        ]
+        assert changes(received) == changes(values)
 
 
 @contextmanager
 def truck(channel: str) -> Iterator[subprocess.Popen[str]]:
-    """`gateway simulate can` as a process; ended on the way out."""
+    """Run `gateway simulate can` in a subprocess, which is killed on exit."""
     with subprocess.Popen(
         command("simulate", "can", channel, *ADAPTER),
         stdin=subprocess.PIPE,
@@ -111,31 +114,31 @@ def truck(channel: str) -> Iterator[subprocess.Popen[str]]:
 
 
 @pytest.mark.interop
-def test_a_set_point_reaches_the_engine_and_a_dead_engine_is_not_believed(
+def test_set_point_reaches_engine_and_silent_engine_gets_bad_quality(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
-    wanted = {"write": {"min": 800, "max": 2100, "every": "50ms", "for": "1m"}}
+    write_options = {"write": {"min": 800, "max": 2100, "every": "50ms", "for": "1m"}}
     tags = {
         "speed": {"at": "spn:190"},
         "faults": {"at": "dm1:count"},
         "mode-wanted": {"at": "pgn:0:0|2@1+", "type": "int", "write": {}},
-        "speed-wanted": {"at": "pgn:0:8|16@1+ (0.125,0)", **wanted},
+        "speed-wanted": {"at": "pgn:0:8|16@1+ (0.125,0)", **write_options},
     }
-    with mosquitto(tmp_path) as broker, slcan_wire() as (here, there):
+    with mosquitto(tmp_path) as broker, slcan_wire() as (gateway_end, peer_end):
         station = PahoListener(broker.port, "engine/#")
         devices = {"engine": {"source": 0, "tags": tags}}
-        gateway = make_gateway(site(here, devices, broker=broker.port, address=0xF9))
-        with truck(there) as engine:
+        gateway = make_gateway(site(gateway_end, devices, broker=broker.port, address=0xF9))
+        with truck(peer_end) as engine:
             gateway.start()
             gateway.await_connected()
             until(lambda: gateway.points()["engine/speed"]["quality"] == "good", "a speed")
             until(lambda: "address=0xF9" in gateway.log, "an address")
             station.publish("engine/mode-wanted/set", {"v": 1})
-            station.wait_for(lambda one: b'"sent"' in one.payload, "the mode is set")
+            station.wait_for(lambda message: b'"sent"' in message.payload, "the mode is set")
             station.publish("engine/speed-wanted/set", {"v": 1500})
             until(lambda: abs(gateway.points()["engine/speed"]["value"] - 1500) < 5, "1,500 rpm")
             station.publish("engine/speed-wanted/set", {"v": 5000})
-            station.wait_for(lambda one: b"rejected" in one.payload, "5,000 rpm are refused")
+            station.wait_for(lambda message: b"rejected" in message.payload, "5,000 rpm are refused")
             assert engine.stdin is not None
             engine.stdin.write("fault 110 0\n")
             engine.stdin.flush()
@@ -143,13 +146,13 @@ def test_a_set_point_reaches_the_engine_and_a_dead_engine_is_not_believed(
         until(
             lambda: gateway.points()["engine/speed"]["quality"].startswith("bad"), "no speed of a dead engine"
         )
-        with truck(there):
+        with truck(peer_end):
             until(lambda: gateway.points()["engine/speed"]["quality"] == "good", "the engine is back")
         station.close()
 
 
 class BabblingNode:
-    """Sends frames with any identifier as fast as it can, and one message that is wanted."""
+    """Floods the bus with random frames, mixed with one message that the gateway subscribes to."""
 
     def __init__(self, channel: str) -> None:
         self.sent = 0
@@ -167,25 +170,25 @@ class BabblingNode:
             self.sent += len(frames)
 
     def stop(self) -> None:
-        """What was sent is still on its way."""
+        """Stop sending. Frames may still be in transit."""
         self._stop.set()
         self._thread.join()
         os.close(self._adapter)
 
 
 @pytest.mark.long
-def test_a_babbling_node_takes_nothing_from_a_modbus_site(
+def test_babbling_node_does_not_starve_modbus_polling(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    with slcan_wire() as (here, there):
-        config = site(here, {"pump": {"tags": {"flow": {"at": "0x123:0|8@1+"}}}})
+    with slcan_wire() as (gateway_end, peer_end):
+        config = site(gateway_end, {"pump": {"tags": {"flow": {"at": "0x123:0|8@1+"}}}})
         config["scan"] = {"fast": "50ms"}
         config["links"]["plc"] = {"driver": "modbus", "host": f"127.0.0.1:{plant.port}"}
         config["devices"]["d1"] = {"link": "plc", "unit": 1, "tags": counting_tags("fast")}
         gateway = make_gateway(config)
         gateway.start()
         until(lambda: gateway.link("truck")["state"] == "up", "the bus is open")
-        node = BabblingNode(there)
+        node = BabblingNode(peer_end)
         until(lambda: gateway.link("truck")["counters"]["frames received"] > 3000, "many frames")
         until(lambda: gateway.points()["pump/flow"]["value"] == 0x4D, "the message among them")
         before = plant.counts[1]

@@ -1,4 +1,6 @@
-"""Nothing accepted is lost: brokers killed, paths cut, the gateway killed; judged at a real subscriber."""
+"""No accepted data is lost when the broker or gateway is killed or the connection is cut, as seen by a real
+subscriber.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +19,15 @@ from tests.system.waiting import Background, until
 from tests.system.wire import Wire, seeded_cuts
 
 DEVICES = 12
-# The broker keeps the listener's session over a SIGKILL, and never drops for a listener that is behind.
+# The broker keeps the listener's session across a SIGKILL and never drops messages for a slow listener.
 BROKER = "persistence true\nautosave_interval 3600\nmax_inflight_messages 200"
 
 
 def save_session(broker: Broker, listener: PahoListener | WireListener) -> None:
-    """Have the listener's session on the broker's disk from now on.
+    """Make the broker persist the listener's session.
 
-    mosquitto saves it when it is stopped in order, and only that of a client which did not begin clean: our
-    own session begins so on its first link, hence twice.
+    mosquitto saves sessions on a clean shutdown, but only those without a clean start. Our own client uses a
+    clean start on its first connection, so the broker is restarted twice.
     """
     for _ in range(2):
         listener.subscribed.clear()
@@ -35,16 +37,18 @@ def save_session(broker: Broker, listener: PahoListener | WireListener) -> None:
 
 
 def fence(listener: Listener, marker: PahoListener, number: int) -> None:
-    """The listener has all that the broker took before this call."""
+    """Wait until the listener has everything that the broker accepted before this call."""
     marker.publish("fence", {"number": number})
-    listener.wait_for(lambda one: one.topic == "fence" and one.json["number"] == number, f"fence {number}")
+    listener.wait_for(
+        lambda message: message.topic == "fence" and message.json["number"] == number, f"fence {number}"
+    )
 
 
 def kill_fairly(broker: Broker, wire: Wire, listener: Listener, number: int) -> None:
-    """SIGKILL in mid-stream, with messages on their way that the broker has and the gateway cannot know of.
+    """Kill the broker while it holds messages that the gateway has not seen acknowledged.
 
-    mosquitto acknowledges what it has in memory only, so first its acknowledgements are kept back, and the
-    listener hears what was acknowledged before. What dies with the broker is then the gateway's to repeat.
+    mosquitto acknowledges messages that are only in memory. So its acknowledgements are held back first, and
+    the listener catches up. The gateway must then resend whatever is lost with the broker.
     """
     wire.hold()
     marker = PahoListener(broker.port, name="marker", clean=True)
@@ -106,12 +110,14 @@ def test_broker_killed_and_path_cut_lose_nothing(
         last = PahoListener(broker.port, name="marker", clean=True)
         fence(listener, last, 0)
         last.close()
-        found = account(listener, in_order=True)
-        committed = check_against(dump_journal(gateway.state), found, plant)
+        received = account(listener, in_order=True)
+        committed = check_against(dump_journal(gateway.state), received, plant)
         assert committed >= messages_min
         assert wire.cuts >= 3
-        assert found.duplicates > 0, "the broker died with acknowledgements on their way; none was repeated"
+        assert received.duplicates > 0, (
+            "the broker died with acknowledgements on their way; none was repeated"
+        )
         print(
-            f"{who}: {committed} records, {found.heard} heard, {found.duplicates} duplicates, "
+            f"{who}: {committed} records, {received.heard} heard, {received.duplicates} duplicates, "
             f"{kills} kills, {wire.cuts} cuts"
         )

@@ -1,4 +1,4 @@
-"""As `test_privacy`: fetched studies, procedure steps, and documents that somebody looks at."""
+"""Like `test_privacy`, for fetched studies, procedure steps and viewed documents."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PEER = (sys.executable, "-m", "tests.drivers.dicom.talkative")
 
 @contextmanager
 def talkative_archive() -> Iterator[int]:
-    """Its port."""
+    """Run an archive that leaks patient data in its responses, and yield its port."""
     with subprocess.Popen([*PEER, "archive", NAME, NUMBER], stdout=subprocess.PIPE, cwd=ROOT) as archive:
         assert archive.stdout is not None
         try:
@@ -38,7 +38,7 @@ def talkative_archive() -> Iterator[int]:
 
 def site(folder: Path, port: int, archive: int) -> dict[str, Any]:
     (folder / "requests").mkdir()
-    there = {"driver": "dicom", "host": f"{LOOPBACK}:{archive}", "title": "ARCHIVE", "timeout": "10s"}
+    destination = {"driver": "dicom", "host": f"{LOOPBACK}:{archive}", "title": "ARCHIVE", "timeout": "10s"}
     modality = {"CT1": []}
     return {
         "version": 1,
@@ -54,10 +54,10 @@ def site(folder: Path, port: int, archive: int) -> dict[str, Any]:
                 },
             },
             "destinations": {
-                "got": {**there, "fetch": {}},
-                "moved": {**there, "fetch": {"move_to": "NOBODY"}},
-                "ris": {**there, "procedure_steps": True},
-                "pacs": there,
+                "got": {**destination, "fetch": {}},
+                "moved": {**destination, "fetch": {"move_to": "NOBODY"}},
+                "ris": {**destination, "procedure_steps": True},
+                "pacs": destination,
             },
             "routes": [
                 {"to": ["got", "moved"], "from": "requests"},
@@ -76,7 +76,7 @@ def listens(port: int) -> bool:
 
 
 @pytest.mark.long
-def test_no_patient_is_told_by_what_is_fetched_performed_and_looked_at(
+def test_fetch_procedure_steps_and_viewing_leak_no_patient_data(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     port = free_port()
@@ -87,7 +87,9 @@ def test_no_patient_is_told_by_what_is_fetched_performed_and_looked_at(
         drop(tmp_path / "requests", f"{NUMBER}.json", json.dumps({"PatientID": NUMBER}).encode())
 
         def queues() -> dict[str, Any]:
-            return {one["name"]: one for one in gateway.status()["services"]["documents"]["destinations"]}
+            return {
+                queue["name"]: queue for queue in gateway.status()["services"]["documents"]["destinations"]
+            }
 
         until(lambda: queues()["got"]["delivered_total"], "the study on request")
         until(lambda: queues()["pacs"]["refused"], "an image that the archive refuses")
@@ -104,12 +106,12 @@ def test_no_patient_is_told_by_what_is_fetched_performed_and_looked_at(
         until(lambda: queues()["ris"]["refused"] == 2, "steps that the RIS refuses")
 
         state = ("--state", gateway.state)
-        said = {path: gateway.get(path).body for path in ("/metrics", "/v1/status", "/v1/documents/list")}
+        outputs = {path: gateway.get(path).body for path in ("/metrics", "/v1/status", "/v1/documents/list")}
         listed = json.loads(printed("documents", "list", "--json", *state).splitlines()[0])
-        shown = printed_by_process("documents", "show", listed["id"], "--why", "a question", *state)
-        assert NUMBER.encode() in shown, "it is asked for, and by who may know"
+        document = printed_by_process("documents", "show", listed["id"], "--why", "a question", *state)
+        assert NUMBER.encode() in document, "it is asked for, and by who may know"
         fetch = ("dicom", "fetch", f"{LOOPBACK}:{archive}", "ARCHIVE", f"PatientID={NUMBER}")
-        for words in (
+        for args in (
             (*fetch, "--into", tmp_path),
             ("dicom", "conformance"),
             ("documents", "status", *state),
@@ -117,11 +119,11 @@ def test_no_patient_is_told_by_what_is_fetched_performed_and_looked_at(
             ("documents", "log", *state),
             ("journal", "documents", gateway.state),
         ):
-            said[" ".join(map(str, words[:2]))] = printed_by_process(*words)
+            outputs[" ".join(map(str, args[:2]))] = printed_by_process(*args)
         assert gateway.stop()[0] == 0
-    said["log"] = gateway.logs().encode()
-    said |= {str(file): file.read_bytes() for file in (gateway.state / "audit").iterdir()}
-    assert b"20 sent" in said["dicom fetch"]
-    assert b"a question" in said["documents log"]
-    found = {where: PLANTED.findall(text) for where, text in said.items() if PLANTED.search(text)}
-    assert not found, found
+    outputs["log"] = gateway.logs().encode()
+    outputs |= {str(file): file.read_bytes() for file in (gateway.state / "audit").iterdir()}
+    assert b"20 sent" in outputs["dicom fetch"]
+    assert b"a question" in outputs["documents log"]
+    leaks = {origin: PLANTED.findall(text) for origin, text in outputs.items() if PLANTED.search(text)}
+    assert not leaks, leaks

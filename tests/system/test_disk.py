@@ -1,4 +1,4 @@
-"""A disk without room under the running gateway: it says so, waits, goes on, and nothing is corrupted."""
+"""When the disk is full, the gateway reports it, pauses and resumes without corruption."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ __all__ = ["small_disk"]  # fixtures
 
 
 def site(plant: Plant, port: int, disk: Path) -> dict[str, Any]:
-    """A buffer larger than the disk."""
+    """Return a configuration whose buffer is larger than the disk."""
     tags = counting_tags("fast")
     tags["text"] = {"at": "hr:100", "type": "string", "length": 240, "scan": "fast"}
     tags["plain"] = {"at": "hr:300", "type": "int16", "write": {}}
@@ -73,7 +73,7 @@ def test_a_full_disk_pauses_and_loses_nothing(
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)
         wire.start()
-        wire.stop()  # nothing can leave: the disk fills
+        wire.stop()  # nothing is delivered, so the disk fills
         gateway = make_gateway(site(plant, wire.port, small_disk))
         gateway.start()
         until(lambda: gateway.get("/healthz").code == 503, "the disk to be full", within_s=40)
@@ -81,7 +81,7 @@ def test_a_full_disk_pauses_and_loses_nothing(
         journal = gateway.status()["journal"]
         assert journal["state"] == "full"
         assert str(small_disk) in journal["reason"]
-        gateway.await_log("reading pauses, nothing is lost")
+        gateway.await_log("reading paused without data loss")
         assert "the disk is full" in gateway.log
         if end != "goes on":
             if end == "killed while full":
@@ -93,7 +93,7 @@ def test_a_full_disk_pauses_and_loses_nothing(
             gateway.start()
         else:
             ballast.unlink()
-            gateway.await_log("reading goes on, there is room again")
+            gateway.await_log("reading resumed: space is available again")
         until(lambda: gateway.get("/healthz").code == 200, "health")
         before = sum(plant.counts.values())
         until(lambda: sum(plant.counts.values()) > before + 40, "reading to go on")
@@ -106,15 +106,15 @@ def test_a_full_disk_pauses_and_loses_nothing(
         assert gateway.stop()[0] == 0
         records = dump_journal(small_disk)
         until(lambda: len(listener.heard) >= len(records), "the last of it")
-        heard = {(one.topic, one.json["e"], one.json["n"]) for one in listener.heard}
-        missing = [r[:2] for r in records if (f"plant/{r.batch.layout.device}", *r[:2]) not in heard]
+        received = {(message.topic, message.json["e"], message.json["n"]) for message in listener.heard}
+        missing = [r[:2] for r in records if (f"plant/{r.batch.layout.device}", *r[:2]) not in received]
         assert not missing
         if end == "goes on":
             for unit in plant.counts:
                 counts = [
-                    one.json["v"]["count"]
-                    for one in listener.on(f"plant/d{unit}")
-                    if "q" not in one.json and "count" in one.json["v"]
+                    message.json["v"]["count"]
+                    for message in listener.on(f"plant/d{unit}")
+                    if "q" not in message.json and "count" in message.json["v"]
                 ]
                 assert counts == list(range(1, len(counts) + 1)), "a scan that was read is missing"
                 assert plant.counts[unit] - counts[-1] <= 1
@@ -123,7 +123,7 @@ def test_a_full_disk_pauses_and_loses_nothing(
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_what_cannot_be_audited_is_not_carried_out(
+def test_command_that_cannot_be_audited_is_not_executed(
     small_disk: Path,
     tmp_path: Path,
     background: Background,
@@ -145,22 +145,22 @@ def test_what_cannot_be_audited_is_not_carried_out(
         until(lambda: gateway.points()["d1/plain"]["quality"] == "good", "values")
         fill(small_disk)
         station.publish("d1/plain/set", {"id": "full", "v": 7})
-        said = station.wait_for(lambda one: one.json["id"] == "full", "an answer").json
-        assert said["outcome"] == "rejected"
-        assert "what cannot be audited is not carried out" in said["reason"]
+        reply = station.wait_for(lambda message: message.json["id"] == "full", "an answer").json
+        assert reply["outcome"] == "rejected"
+        assert "commands that cannot be audited are not executed" in reply["reason"]
         assert not plant.writes
         (small_disk / "ballast").unlink()
         station.publish("d1/plain/set", {"id": "room", "v": 8})
-        said = station.wait_for(
-            lambda one: one.json["id"] == "room" and one.json["outcome"] != "accepted", "answer"
+        reply = station.wait_for(
+            lambda message: message.json["id"] == "room" and message.json["outcome"] != "accepted", "answer"
         )
-        assert said.json["outcome"] == "sent"
+        assert reply.json["outcome"] == "sent"
         assert plant.writes == [(1, 300, 8)]
         assert gateway.stop()[0] == 0
 
 
 def fill(disk: Path) -> None:
-    """Until nothing more fits."""
+    """Fill the disk completely."""
     with (disk / "ballast").open("wb", buffering=0) as ballast:
         try:
             while True:

@@ -1,6 +1,6 @@
-"""The disk fails for real under the running gateway: from one moment on the kernel answers all with EIO.
+"""A real disk failure under a running gateway: the kernel suddenly returns EIO for every operation.
 
-A file system of its own on a loop device is shut down by its ioctl, as the torture of file systems does it.
+A file system on a loop device is shut down with an ioctl, as in file system stress tests.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from tests.system.wire import Wire
 
 DISK_BYTES = 64 << 20
 EXT4_IOC_SHUTDOWN = 2 << 30 | 4 << 16 | ord("X") << 8 | 125  # _IOR('X', 125, __u32), linux/fs/ext4/ext4.h
-SHUTDOWN_NOLOGFLUSH = 2  # what is not synced is lost, as with a disk that is pulled out
+SHUTDOWN_NOLOGFLUSH = 2  # unsynced data is lost, as if the disk were unplugged
 
 
 class FailingDisk:
-    """An ext4 in a file; `fail` makes the kernel refuse everything, `mend` gives back what was synced."""
+    """An ext4 image. `fail` makes all I/O fail, and `mend` restores the synced data."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "disk"
@@ -55,7 +55,7 @@ class FailingDisk:
             os.close(directory)
 
     def mend(self) -> None:
-        """Another disk with the same octets: a process in a namespace of its own may hold the old one."""
+        """Mount a copy of the image, because a process in another namespace may still hold the old one."""
         subprocess.run(["umount", str(self.path)], check=True)
         self._image = Path(shutil.copyfile(self._image, self._image.with_suffix(".mended")))
         subprocess.run(self._mount, check=True)
@@ -66,21 +66,21 @@ class FailingDisk:
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[FailingDisk]:
-    """Skips where no file system may be mounted."""
+    """A disk that can be made to fail. Skips the test if mounting is not permitted."""
     try:
-        made = FailingDisk(tmp_path)
+        failing_disk = FailingDisk(tmp_path)
     except OSError as error:
         if in_ci() and os.geteuid() == 0:
             pytest.fail(f"no disk to fail: {error}", pytrace=False)
         pytest.skip(f"no disk to fail here: {error}")
-    yield made
-    made.close()
+    yield failing_disk
+    failing_disk.close()
 
 
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("on_failure", ["stop", pytest.param("live_only", marks=pytest.mark.long)])
-def test_a_disk_that_fails_stops_it_or_leaves_it_live(
+def test_disk_failure_stops_gateway_or_switches_to_live_only(
     on_failure: str,
     disk: FailingDisk,
     tmp_path: Path,
@@ -100,22 +100,22 @@ def test_a_disk_that_fails_stops_it_or_leaves_it_live(
         gateway.start()
         gateway.await_connected()
         until(lambda: len(listener.heard) > 100, "deliveries")
-        wire.stop()  # what is committed now has to wait
+        wire.stop()  # from now on, committed records stay in the backlog
         until(lambda: gateway.uplink()["backlog"] > 100, "a backlog")
-        said = gateway.status()["journal"]
-        committed = (said["committed_epoch"], said["committed_seq"])
+        status = gateway.status()["journal"]
+        committed = (status["committed_epoch"], status["committed_seq"])
         disk.fail()
         if on_failure == "stop":
             assert gateway.wait() == 1
-            assert "gateway stops" in gateway.log
+            assert "stopping: fatal error" in gateway.log
         else:
             stays_live(gateway, wire, plant, listener)
             code, _took_s = gateway.stop()
             assert code == 1, "the journal could not be closed"
-            assert "journal does not close cleanly" in gateway.log
+            assert "journal did not close cleanly" in gateway.log
         assert "Input/output error" in gateway.log
         assert "check the disk" in gateway.log
-        assert "nothing is lost" not in gateway.log
+        assert "without data loss" not in gateway.log
         assert str(disk.path) in gateway.log
         disk.mend()
         records = [record for record in dump_journal(disk.path) if record[:2] <= committed]
@@ -134,17 +134,20 @@ def test_a_disk_that_fails_stops_it_or_leaves_it_live(
 
 
 def stays_live(gateway: Gateway, wire: Wire, plant: Plant, listener: PahoListener) -> None:
-    """It delivers what it reads now, and says everywhere that nothing is kept."""
-    gateway.await_log("values are delivered live and no longer kept")
+    """Check that live values are delivered and that status, health and metrics report that
+    nothing is stored.
+    """
+    gateway.await_log("values are delivered live and are no longer stored")
     wire.start()
     gateway.await_connected()
     read = {f"plant/d{unit}": count for unit, count in plant.counts.items()}
 
     def is_later(topic: str) -> bool:
-        return any((one.json["v"].get("count") or 0) > read[topic] for one in listener.on(topic)[-3:])
+        return any((message.json["v"].get("count") or 0) > read[topic] for message in listener.on(topic)[-3:])
 
     for topic in read:
-        until(lambda topic=topic: is_later(topic), f"live values on {topic}")  # type: ignore[misc]  # bound now
+        # bound now
+        until(lambda topic=topic: is_later(topic), f"live values on {topic}")  # type: ignore[misc]
     journal = gateway.status()["journal"]
     assert journal["state"] == "live_only"
     assert "Input/output error" in journal["reason"]
@@ -153,7 +156,7 @@ def stays_live(gateway: Gateway, wire: Wire, plant: Plant, listener: PahoListene
     assert any("Input/output error" in reason for reason in health.json["reasons"])
     metrics = gateway.get("/metrics").body.decode()
     assert 'gateway_journal_state{state="live_only"} 1.0' in metrics
-    kept = next(
-        one for one in metrics.splitlines() if one.startswith("gateway_journal_not_kept_batches_total")
+    metric_line = next(
+        line for line in metrics.splitlines() if line.startswith("gateway_journal_not_kept_batches_total")
     )
-    assert float(kept.split()[-1]) > 0
+    assert float(metric_line.split()[-1]) > 0

@@ -1,4 +1,4 @@
-"""The gateway as a DNP3 outstation, with opendnp3 as its master; behind it a Modbus plant."""
+"""The gateway as a DNP3 outstation for a Modbus plant, with opendnp3 as the master."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
 
 EVENTS_MIN = 10_000
-ONLINE = 1  # of flags
+ONLINE = 1  # flag bit
 TAGS: dict[str, dict[str, Any]] = {
     "state": {"at": "co:0"},
     "breaker": {"at": "hr:101", "type": "uint16", "write": {"max": 2}},
@@ -45,7 +45,7 @@ KINDS = {
 
 
 def site(plant: Plant, points: dict[str, Any], tags: dict[str, Any], **outstation: Any) -> dict[str, Any]:
-    """One device southwards, and an outstation."""
+    """Return a configuration with one Modbus device and an outstation."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -66,7 +66,7 @@ def listening() -> dict[str, str]:
 
 
 def furnish(plant: Plant) -> None:
-    """Something to see."""
+    """Set initial values in the plant."""
     for register, word in {101: 2, 102: 0x4060, 103: 0, 104: 5, 105: 0, 106: 77, 107: 0x4142}.items():
         plant.setpoints[1, register] = word
     plant.setpoints[1, 10_000] = 1
@@ -74,51 +74,53 @@ def furnish(plant: Plant) -> None:
 
 @pytest.fixture
 def master(plant: Plant, make_gateway: Callable[..., Gateway]) -> Iterator[tuple[Gateway, Dnp3Master]]:
-    """The gateway with a point of every kind, and opendnp3 started up."""
+    """A gateway with a point of every kind, and an opendnp3 master that has completed its startup."""
     furnish(plant)
     gateway = make_gateway(
         site(plant, POINTS, TAGS, **listening(), clock="accept", deadbands="accept", classes="accept")
     )
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
-    found = Dnp3Master(gateway.server_port())
-    until(lambda: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")
-    yield gateway, found
-    found.close()
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
+    client = Dnp3Master(gateway.server_port())
+    until(lambda: client.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")
+    yield gateway, client
+    client.close()
 
 
-def test_opendnp3_starts_up_reads_every_kind_and_is_told_of_changes(
+def test_opendnp3_starts_up_reads_every_kind_and_receives_events(
     plant: Plant, master: tuple[Gateway, Dnp3Master]
 ) -> None:
-    _gateway, found = master
-    assert found.indicates(1, 7), "it restarted"
-    assert found.has_done("STARTUP_INTEGRITY_POLL")
-    if found.indicates(1, 4):  # this machine's clock is not synchronised
-        until(lambda: found.has_done("LAN_TIME_SYNC"), "it tells the time")
+    _gateway, client = master
+    assert client.indicates(1, 7), "it restarted"
+    assert client.has_done("STARTUP_INTEGRITY_POLL")
+    if client.indicates(1, 4):  # this machine's clock is not synchronised
+        until(lambda: client.has_done("LAN_TIME_SYNC"), "it tells the time")
     for kind, value in KINDS.items():
         index = 1 if kind == "BinaryOutputStatus" else 0
-        assert found.values(kind, index, is_event=False)[-1] == value, kind
-        assert value in found.values(kind, index, is_event=True), kind
-    assert found.values("OctetString", 0, is_event=False)[-1].startswith("AB")
+        assert client.values(kind, index, is_event=False)[-1] == value, kind
+        assert value in client.values(kind, index, is_event=True), kind
+    assert client.values("OctetString", 0, is_event=False)[-1].startswith("AB")
     plant.setpoints[1, 10_000] = 0
     plant.setpoints[1, 106] = 78
-    until(lambda: found.values("Binary", 0, is_event=True)[-1] is False, "class 1, unsolicited")
-    until(lambda: found.values("Counter", 0, is_event=True)[-1] == 78, "class 3, unsolicited")
+    until(lambda: client.values("Binary", 0, is_event=True)[-1] is False, "class 1, unsolicited")
+    until(lambda: client.values("Counter", 0, is_event=True)[-1] == 78, "class 3, unsolicited")
     plant.stop()
 
     def is_lost() -> bool:
-        flags = [one["flags"] for one in list(found.said) if one.get("value") == "Analog"]
+        flags = [entry["flags"] for entry in list(client.said) if entry.get("value") == "Analog"]
         return not flags[-1] & 1 and bool(flags[-1] & 4)
 
     until(is_lost, "the device is gone: not online, communication lost")
 
 
-def test_opendnp3_controls_and_the_device_has_it(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
-    gateway, found = master
+def test_opendnp3_controls_reach_the_device(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
+    gateway, client = master
 
-    def status(words: str) -> Any:
-        ((_index, _state, said),) = found.order(words)["points"]
-        return said
+    def status(command: str) -> Any:
+        ((_index, _state, result),) = client.order(command)["points"]
+        return result
 
     assert status("sbo crob 1 3") == "SUCCESS"
     assert plant.setpoints[1, 10_001] == 1
@@ -136,7 +138,7 @@ def test_opendnp3_controls_and_the_device_has_it(plant: Plant, master: tuple[Gat
     assert {line["issuer"] for line in gateway.audit() if "issuer" in line} == {"scada:master"}
 
     def commands(kind: str) -> list[tuple[Any, str]]:
-        return [(one["is_"], one["status"]) for one in list(found.said) if one.get("value") == kind]
+        return [(entry["is_"], entry["status"]) for entry in list(client.said) if entry.get("value") == kind]
 
     until(lambda: len(commands("BinaryCommandEvent")) == 4, "each control is an event")
     assert commands("BinaryCommandEvent") == [
@@ -147,70 +149,74 @@ def test_opendnp3_controls_and_the_device_has_it(plant: Plant, master: tuple[Gat
 
 @pytest.mark.long
 def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
-    gateway, found = master
-    found.tell("deadband 0 2")
-    until(lambda: [one for one in found.said if one.get("done") == "deadband"], "it is written")
-    assert [one["summary"] for one in found.said if one.get("done") == "deadband"] == ["SUCCESS"]
+    gateway, client = master
+    client.tell("deadband 0 2")
+    until(lambda: [entry for entry in client.said if entry.get("done") == "deadband"], "it is written")
+    assert [entry["summary"] for entry in client.said if entry.get("done") == "deadband"] == ["SUCCESS"]
     for word, value in {0x4080: 4.0, 0x40C0: 6.0, 0x40E0: 7.0, 0x4120: 10.0}.items():
         plant.setpoints[1, 102] = word
-        until(lambda value=value: gateway.points()["d1/level"]["value"] == value, "it is read")  # type: ignore[misc]  # bound now
-    until(lambda: found.values("Analog", 0, is_event=True)[-1] == 10, "the last move is large")
-    told = [value for value in found.values("Analog", 0, is_event=True) if value > 3.5]
-    assert told == [4, 7, 10], "the first after it was written, then only moves of more than 2"
+        # bound now
+        until(lambda value=value: gateway.points()["d1/level"]["value"] == value, "it is read")  # type: ignore[misc]
+    until(lambda: client.values("Analog", 0, is_event=True)[-1] == 10, "the last move is large")
+    reported = [value for value in client.values("Analog", 0, is_event=True) if value > 3.5]
+    assert reported == [4, 7, 10], "the first after it was written, then only moves of more than 2"
 
 
 @pytest.mark.long
 def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
-    gateway, found = master
+    gateway, client = master
 
-    def assign(words: str) -> None:
-        before = len(found.said)
-        found.tell(f"assign {words}")
+    def assign(command: str) -> None:
+        before = len(client.said)
+        client.tell(f"assign {command}")
         until(
-            lambda: [one for one in found.said[before:] if one.get("task") == "USER_TASK"], "it is assigned"
+            lambda: [entry for entry in client.said[before:] if entry.get("task") == "USER_TASK"],
+            "it is assigned",
         )
-        assert [one["result"] for one in found.said[before:] if one.get("task") == "USER_TASK"] == ["SUCCESS"]
+        assert [entry["result"] for entry in client.said[before:] if entry.get("task") == "USER_TASK"] == [
+            "SUCCESS"
+        ]
 
     assign("20 0")
     plant.setpoints[1, 106] = 78
     until(lambda: gateway.points()["d1/energy"]["value"] == 78, "it is read")
     plant.setpoints[1, 10_000] = 0
-    until(lambda: found.values("Binary", 0, is_event=True)[-1] is False, "states are told as before")
+    until(lambda: client.values("Binary", 0, is_event=True)[-1] is False, "states are told as before")
     assign("20 1")
     plant.setpoints[1, 106] = 79
-    until(lambda: found.values("Counter", 0, is_event=True)[-1] == 79, "the counter is told again")
-    assert 78 not in found.values("Counter", 0, is_event=True)
+    until(lambda: client.values("Counter", 0, is_event=True)[-1] == 79, "the counter is told again")
+    assert 78 not in client.values("Counter", 0, is_event=True)
 
 
 @pytest.mark.long
-def test_opendnp3_freezes_and_is_told(master: tuple[Gateway, Dnp3Master]) -> None:
-    _gateway, found = master
-    found.tell("freeze ImmediateFreeze")
-    until(lambda: found.values("FrozenCounter", 0, is_event=True) == [77], "the freeze is an event")
+def test_opendnp3_freeze_produces_an_event(master: tuple[Gateway, Dnp3Master]) -> None:
+    _gateway, client = master
+    client.tell("freeze ImmediateFreeze")
+    until(lambda: client.values("FrozenCounter", 0, is_event=True) == [77], "the freeze is an event")
 
 
 @pytest.mark.long
-def test_opendnp3_clears_a_counter_and_the_device_goes_on(
+def test_opendnp3_clears_a_counter_without_changing_the_device(
     plant: Plant, master: tuple[Gateway, Dnp3Master]
 ) -> None:
-    gateway, found = master
-    found.tell("freeze FreezeAndClear")
-    until(lambda: found.values("FrozenCounter", 0, is_event=True) == [77], "what was counted")
-    until(lambda: found.values("Counter", 0, is_event=True)[-1] == 0, "it counts from 0")
+    gateway, client = master
+    client.tell("freeze FreezeAndClear")
+    until(lambda: client.values("FrozenCounter", 0, is_event=True) == [77], "what was counted")
+    until(lambda: client.values("Counter", 0, is_event=True)[-1] == 0, "it counts from 0")
     plant.setpoints[1, 106] = 80
-    until(lambda: found.values("Counter", 0, is_event=True)[-1] == 3, "since then")
+    until(lambda: client.values("Counter", 0, is_event=True)[-1] == 3, "since then")
     assert gateway.points()["d1/energy"]["value"] == 80
     gateway.kill()
-    found.said.clear()
+    client.said.clear()
     gateway.start()
     until(lambda: gateway.points()["d1/energy"]["quality"] == "good", "it is read again")
-    until(lambda: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up anew")
-    before = len(found.said)
-    found.tell("scan")
+    until(lambda: client.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up anew")
+    before = len(client.said)
+    client.tell("scan")
 
     def static() -> list[int]:
-        said = [one for one in list(found.said)[before:] if one.get("value") == "Counter"]
-        return [one["is_"] for one in said if one["flags"] & ONLINE and not one["is_event"]]
+        counters = [entry for entry in list(client.said)[before:] if entry.get("value") == "Counter"]
+        return [entry["is_"] for entry in counters if entry["flags"] & ONLINE and not entry["is_event"]]
 
     until(static, "it is there again")
     assert set(static()) == {3}, "the clear is not forgotten"
@@ -228,8 +234,9 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
     gateway.start()
     masters = [Dnp3Master(gateway.server_port(), outstation=number) for number in (10, 11)]
     try:
-        for found in masters:
-            until(lambda found=found: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")  # type: ignore[misc]  # bound now
+        for client in masters:
+            # bound now
+            until(lambda found=client: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")  # type: ignore[misc]
         first, second = masters
         assert second.order("sbo crob 0 3")["points"] == [[0, "SUCCESS", "SUCCESS"]]
         assert plant.setpoints[1, 10_001] == 1
@@ -239,13 +246,13 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
         until(lambda: first.values("Binary", 0, is_event=True)[-1] is False, "its own points")
         assert not second.values("Binary", 0)
     finally:
-        for found in masters:
-            found.close()
+        for client in masters:
+            client.close()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", ["tls", "serial", "called", "udp"])
-def test_opendnp3_over_every_other_wire(
+def test_opendnp3_over_other_transports(
     plant: Plant, make_gateway: Callable[..., Gateway], tmp_path: Path, way: str
 ) -> None:
     furnish(plant)
@@ -267,14 +274,14 @@ def test_opendnp3_over_every_other_wire(
         more = f"serial={line.far}"
     gateway = make_gateway(site(plant, POINTS, TAGS, **wire))
     gateway.start()
-    found = Dnp3Master(port, more)
+    client = Dnp3Master(port, more)
     try:
-        until(lambda: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")
-        until(lambda: 3.5 in found.values("Analog", 0), "the value")
-        assert found.order("sbo crob 1 3")["points"] == [[1, "SUCCESS", "SUCCESS"]]
-        until(lambda: True in found.values("BinaryOutputStatus", 1, is_event=True), "unsolicited")
+        until(lambda: client.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")
+        until(lambda: 3.5 in client.values("Analog", 0), "the value")
+        assert client.order("sbo crob 1 3")["points"] == [[1, "SUCCESS", "SUCCESS"]]
+        until(lambda: True in client.values("BinaryOutputStatus", 1, is_event=True), "unsolicited")
     finally:
-        found.close()
+        client.close()
         if line is not None:
             line.cut()
 
@@ -283,90 +290,90 @@ def test_opendnp3_over_every_other_wire(
 
 
 def counting(plant: Plant, make_gateway: Callable[..., Gateway], scan: str, **outstation: Any) -> Gateway:
-    """A gateway with the counting block, each register a point."""
+    """Create a gateway that exposes each register of the counting block as a point."""
     points = {"d1/count": {"at": "ctr:0", "event_class": 1}, "d1/r*": {"at": "ai:2", "stride": 1}}
     config = site(plant, points, counting_tags("fast"), **listening(), **outstation)
     config["scan"]["fast"] = scan
     return make_gateway(config)
 
 
-def counts_of(found: Dnp3Master) -> list[int]:
-    """What the counter of the plant was, event by event; a read that came too late is no count."""
-    events = [one for one in list(found.said) if one.get("value") == "Counter" and one["index"] == 0]
-    return [one["is_"] for one in events if one["is_event"] and one["flags"] & ONLINE]
+def counts_of(client: Dnp3Master) -> list[int]:
+    """Return the plant's counter value from each event, skipping reads that timed out."""
+    events = [entry for entry in list(client.said) if entry.get("value") == "Counter" and entry["index"] == 0]
+    return [entry["is_"] for entry in events if entry["is_event"] and entry["flags"] & ONLINE]
 
 
 @pytest.mark.long
-def test_of_10_000_events_as_fast_as_they_come_none_is_lost(
-    plant: Plant, make_gateway: Callable[..., Gateway]
-) -> None:
+def test_none_of_10_000_rapid_events_is_lost(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     gateway = counting(plant, make_gateway, "continuous")
     gateway.start()
-    found = Dnp3Master(gateway.server_port())
+    client = Dnp3Master(gateway.server_port())
     try:
         until(lambda: plant.counts[1] * 7 > EVENTS_MIN * 1.1, "enough values", within_s=60)
         plant.is_frozen = True
         last = plant.counts[1]
-        until(lambda: last in counts_of(found)[-10:], "the last one", within_s=60)
-        counts = counts_of(found)
+        until(lambda: last in counts_of(client)[-10:], "the last one", within_s=60)
+        counts = counts_of(client)
         assert counts == list(range(counts[0], last + 1)), "each once, in order"
         assert counts[0] <= 2
 
         def others() -> int:
-            return sum(len(found.values("Analog", index, is_event=True)) for index in range(2, 8))
+            return sum(len(client.values("Analog", index, is_event=True)) for index in range(2, 8))
 
-        # a register that is the same twice is one event
+        # an unchanged register produces no second event
         until(lambda: others() + len(counts) > EVENTS_MIN, "those of class 2, too", within_s=60)
-        assert not found.indicates(2, 3), "no buffer overflowed"
+        assert not client.indicates(2, 3), "no buffer overflowed"
     finally:
-        found.close()
+        client.close()
 
 
 @pytest.mark.parametrize("kills", [1, pytest.param(3, marks=pytest.mark.long)])
-def test_over_sigkill_under_load_every_committed_event_arrives_at_both_masters(
+def test_committed_events_reach_both_masters_despite_sigkill(
     kills: int, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = counting(plant, make_gateway, "20ms", masters={"main": 1, "backup": 2})
-    # A kill may come between the records of one scan: each master gets what is on disk for it.
-    kept: dict[str, set[int]] = {"main": set(), "backup": set()}
+    # A kill may fall between the records of one scan, so each master gets what is on disk for it.
+    on_disk: dict[str, set[int]] = {"main": set(), "backup": set()}
 
-    def look() -> None:
-        for name, counts in kept.items():
+    def read_journal() -> None:
+        for name, counts in on_disk.items():
             counts |= counts_on_disk(gateway.state, f" {name}/")
 
     gateway.start()
     masters = [Dnp3Master(gateway.server_port(), address=address) for address in (1, 2)]
-    ends: list[int] = []  # events heard up to each kill
+    ends: list[int] = []  # number of events received before each kill
     try:
         for _ in range(kills):
             until_more(masters, 20)
             gateway.kill()
             ends.append(len(counts_of(masters[0])))
-            look()
+            read_journal()
             gateway.start()
         until_more(masters, 20)
         gateway.stop()
-        look()
+        read_journal()
         gateway.start()
-        for found, committed in zip(masters, kept.values(), strict=True):
+        for client, committed in zip(masters, on_disk.values(), strict=True):
             assert committed
             newest = max(committed)
-            until(lambda found=found, newest=newest: newest in counts_of(found), "the last one", within_s=60)  # type: ignore[misc]  # bound now
-            assert committed <= set(counts_of(found))
+            # bound now
+            until(lambda found=client, newest=newest: newest in counts_of(found), "the last one", within_s=60)  # type: ignore[misc]
+            assert committed <= set(counts_of(client))
         counts = counts_of(masters[0])
         for end, next_end in itertools.pairwise([*ends, len(counts)]):
-            known = sorted(
-                kept["main"].intersection(counts[:end])
-            )  # what was told and not on disk yet is gone
-            again = sorted({count for count in counts[end:next_end] if count in counts[:end]})
-            assert again == known[len(known) - len(again) :], "only the last ones before a kill"
+            confirmed = sorted(
+                on_disk["main"].intersection(counts[:end])
+            )  # events that were sent but not yet on disk are lost
+            resent = sorted({count for count in counts[end:next_end] if count in counts[:end]})
+            assert resent == confirmed[len(confirmed) - len(resent) :], "only the last ones before a kill"
     finally:
-        for found in masters:
-            found.close()
+        for client in masters:
+            client.close()
 
 
 def until_more(masters: list[Dnp3Master], count: int) -> None:
-    """Wait for so many more events that none of them knew."""
-    end = max([max(counts_of(found), default=0) for found in masters]) + count
-    for found in masters:
-        until(lambda found=found: max(counts_of(found), default=0) >= end, "events", within_s=30)  # type: ignore[misc]  # as above
+    """Wait until every master has received `count` new events."""
+    end = max([max(counts_of(client), default=0) for client in masters]) + count
+    for client in masters:
+        # as above
+        until(lambda found=client: max(counts_of(found), default=0) >= end, "events", within_s=30)  # type: ignore[misc]

@@ -1,4 +1,4 @@
-"""Documents that maps translate on their way, through a real gateway that is killed again and again."""
+"""Documents translated by maps in a real gateway that is killed repeatedly."""
 
 from __future__ import annotations
 
@@ -38,32 +38,32 @@ cases:
 
 
 def report(number: int, *, status: str = "F") -> bytes:
-    """One with several results, of a patient who is in none of them."""
-    results = "".join(f"OBX|{one}|NM|K||4.1||||||{status}\r" for one in range(1, RESULTS + 1))
+    """Return a report with several results. Only its PID segment identifies the patient."""
+    results = "".join(f"OBX|{index}|NM|K||4.1||||||{status}\r" for index in range(1, RESULTS + 1))
     return (
         f"MSH|^~\\&|LAB||GW||20260101||ORU^R01|C{number}|P|2.5\rPID|||886420133||DOE^JANE\r{results}".encode()
     )
 
 
 def results_of(number: int, *, status: str = "final") -> Counter[bytes]:
-    """What the map writes of a report."""
+    """Return the map's expected output for a report."""
     return Counter(
         json.dumps(
-            {"report": f"C{number}", "number": str(one), "status": status}, separators=(",", ":")
+            {"report": f"C{number}", "number": str(index), "status": status}, separators=(",", ":")
         ).encode()
-        for one in range(1, RESULTS + 1)
+        for index in range(1, RESULTS + 1)
     )
 
 
 def site(folder: Path) -> dict[str, Any]:
-    """One source; `lab` gets results, `archive` whole documents."""
-    found = document_rig.site(folder)
-    found["documents"]["routes"] = [{"to": "archive"}, {"to": "lab", "map": "results"}]
-    return found
+    """Return a configuration with one source. `lab` gets results, and `archive` gets complete documents."""
+    config = document_rig.site(folder)
+    config["documents"]["routes"] = [{"to": "archive"}, {"to": "lab", "map": "results"}]
+    return config
 
 
 def write_map(gateway: Gateway, *, more: str = "") -> None:
-    """The site's own, as people keep them."""
+    """Write a site-specific map to the configuration directory."""
     file = gateway.config_dir / "maps" / "documents" / "lab" / "results.yaml"
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(MAP % more)
@@ -71,7 +71,7 @@ def write_map(gateway: Gateway, *, more: str = "") -> None:
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_each_result_arrives_once_however_often_the_gateway_is_killed(
+def test_each_result_arrives_exactly_once_despite_kills(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(tmp_path))
@@ -82,9 +82,9 @@ def test_each_result_arrives_once_however_often_the_gateway_is_killed(
         for _ in range(12):
             drop(tmp_path / "in", f"{count}.hl7", report(count))
             count += 1
-        wanted = len(arrived(tmp_path / "lab")) + chance.randrange(1, 10 * RESULTS)  # fewer than come
+        target = len(arrived(tmp_path / "lab")) + chance.randrange(1, 10 * RESULTS)  # fewer than will arrive
         gateway.start()
-        until(lambda wanted=wanted: len(arrived(tmp_path / "lab")) >= wanted, "some deliveries")
+        until(lambda wanted=target: len(arrived(tmp_path / "lab")) >= wanted, "some deliveries")
         gateway.kill()
     gateway.start()
     until(lambda: len(arrived(tmp_path / "lab")) == count * RESULTS, "all results")
@@ -96,7 +96,7 @@ def test_each_result_arrives_once_however_often_the_gateway_is_killed(
 
 
 @pytest.mark.kills
-def test_what_a_map_cannot_translate_is_put_aside_until_the_map_can(
+def test_untranslatable_document_is_dead_lettered_and_can_be_retried(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(tmp_path))
@@ -104,7 +104,7 @@ def test_what_a_map_cannot_translate_is_put_aside_until_the_map_can(
     gateway.start()
     drop(tmp_path / "in", "1.hl7", report(1, status="P"))
     drop(tmp_path / "in", "2.hl7", report(2))
-    drop(tmp_path / "in", "3.hl7", report(3).replace(b"ORU^R01", b"ADT^A01"))  # the map is not for it
+    drop(tmp_path / "in", "3.hl7", report(3).replace(b"ORU^R01", b"ADT^A01"))  # the map does not apply to it
     until(lambda: len(arrived(tmp_path / "archive")) == 3, "all in the archive")
     until(lambda: arrived(tmp_path / "lab") == results_of(2), "the good one")
 
@@ -112,7 +112,7 @@ def test_what_a_map_cannot_translate_is_put_aside_until_the_map_can(
         return [json.loads(line)["outcomes"] for line in command(gateway, "list", "--json").splitlines()]
 
     def is_all_noted() -> bool:
-        return all(one["state"] != "waiting" for each in outcomes() for one in each.values())
+        return all(outcome["state"] != "waiting" for document in outcomes() for outcome in document.values())
 
     until(is_all_noted, "what became of each")
     listed = outcomes()
@@ -121,7 +121,7 @@ def test_what_a_map_cannot_translate_is_put_aside_until_the_map_can(
         "reason": "map results: OBX-11: expected one of F",
         "maps": ["results"],
     }
-    assert [("lab" in one, one["archive"]) for one in listed] == [
+    assert [("lab" in document, document["archive"]) for document in listed] == [
         (True, {"state": "delivered"}),
         (True, {"state": "delivered"}),
         (False, {"state": "delivered"}),
@@ -129,20 +129,26 @@ def test_what_a_map_cannot_translate_is_put_aside_until_the_map_can(
     assert "lab: delivered by results" in command(gateway, "list")
 
     write_map(gateway, more=", P: preliminary")
-    assert "taken over" in gateway.reload()
+    assert "configuration applied" in gateway.reload()
     command(gateway, "retry", "lab")
-    both = results_of(1, status="preliminary") + results_of(2)
-    until(lambda: arrived(tmp_path / "lab") == both, "the one that was put aside")
+    expected = results_of(1, status="preliminary") + results_of(2)
+    until(lambda: arrived(tmp_path / "lab") == expected, "the one that was put aside")
 
-    command(gateway, "replay", "lab", "--where", "MSH-10=C2")  # translated anew, under names of its own
-    until(lambda: arrived(tmp_path / "lab") == both + results_of(2), "it again")
-    command(gateway, "replay", "lab", "--where", "MSH-10=C3")  # never whole where only results go
-    until(lambda: "no route takes it there" in command(gateway, "list", "--for", "lab"), "a refusal")
-    assert arrived(tmp_path / "lab") == both + results_of(2)
+    command(gateway, "replay", "lab", "--where", "MSH-10=C2")  # translated again, under new file names
+    until(lambda: arrived(tmp_path / "lab") == expected + results_of(2), "it again")
+    # the complete document is never sent to a destination for results
+    command(gateway, "replay", "lab", "--where", "MSH-10=C3")
+    until(
+        lambda: (
+            "no route sends this document to this destination" in command(gateway, "list", "--for", "lab")
+        ),
+        "a refusal",
+    )
+    assert arrived(tmp_path / "lab") == expected + results_of(2)
 
     write_map(gateway, more=", P: preliminary, [")
     assert "results.yaml:" in gateway.reload()
-    assert "the old one stays" in gateway.log
+    assert "the previous one stays active" in gateway.log
     assert gateway.stop()[0] == 0
     assert "DOE" not in gateway.logs()
 
@@ -150,7 +156,7 @@ def test_what_a_map_cannot_translate_is_put_aside_until_the_map_can(
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_what_a_map_writes_reaches_a_broker_that_was_away_and_a_gateway_that_was_killed(
+def test_map_output_survives_broker_outage_and_gateway_kill(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -181,27 +187,27 @@ def test_what_a_map_writes_reaches_a_broker_that_was_away_and_a_gateway_that_was
             gateway.kill()
             gateway.start()
             broker.start()
-            wanted = messages_of(0, 1, 2, 3)
-            until(lambda: heard(listener).keys() == wanted.keys(), "the others")
+            expected = messages_of(0, 1, 2, 3)
+            until(lambda: heard(listener).keys() == expected.keys(), "the others")
             until(lambda: queue(gateway, "cloud")["waiting"] == 0, "an empty queue")
-            # The kill may take back the last acknowledgements on disk: only what they were for comes again
-            assert (heard(listener) - wanted).keys() <= messages_of(0).keys()
+            # The kill may lose the last acknowledgements on disk; only those messages are resent.
+            assert (heard(listener) - expected).keys() <= messages_of(0).keys()
         finally:
             listener.close()
 
 
 def heard(listener: PahoListener) -> Counter[tuple[str, bytes]]:
-    """What came so far."""
-    return Counter((one.topic, one.payload) for one in tuple(listener.heard))
+    """Count the messages received so far."""
+    return Counter((message.topic, message.payload) for message in tuple(listener.heard))
 
 
 def messages_of(*reports: int) -> Counter[tuple[str, bytes]]:
-    """What the map writes of them, with its topics."""
-    found = [one for number in reports for one in results_of(number)]
-    return Counter((f"lab/{json.loads(one)['number']}", one) for one in found)
+    """Return the map's expected (topic, payload) pairs for these reports."""
+    payloads = [payload for number in reports for payload in results_of(number)]
+    return Counter((f"lab/{json.loads(payload)['number']}", payload) for payload in payloads)
 
 
 def queue(gateway: Gateway, name: str) -> Any:
-    """One destination of the status."""
+    """Return the status of a destination."""
     queues = gateway.status()["services"]["documents"]["destinations"]
-    return next(one for one in queues if one["name"] == name)
+    return next(destination for destination in queues if destination["name"] == name)

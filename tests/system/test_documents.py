@@ -1,4 +1,6 @@
-"""Documents through a real gateway: killed again and again, operated by commands, restored from a backup."""
+"""Documents through a real gateway that is killed repeatedly, operated by commands and restored from a
+backup.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ KILLS = 4
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_every_file_arrives_once_at_both_destinations_however_often_it_is_killed(
+def test_each_file_arrives_once_at_both_destinations_despite_kills(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(tmp_path))
@@ -32,9 +34,9 @@ def test_every_file_arrives_once_at_both_destinations_however_often_it_is_killed
         for number in range(len(sent), len(sent) + 30):
             sent.append(message("ORM^O01", number, 5_000_000 if number % 17 == 3 else chance.randrange(500)))
             drop(tmp_path / "in", f"{number}.hl7", sent[-1])
-        wanted = len(arrived(tmp_path / "lab")) + chance.randrange(1, 25)  # fewer than come
+        target = len(arrived(tmp_path / "lab")) + chance.randrange(1, 25)  # fewer than will arrive
         gateway.start()
-        until(lambda wanted=wanted: len(arrived(tmp_path / "lab")) >= wanted, "some deliveries")
+        until(lambda wanted=target: len(arrived(tmp_path / "lab")) >= wanted, "some deliveries")
         gateway.kill()
     gateway.start()
     for name in ("lab", "archive"):
@@ -47,7 +49,7 @@ def test_every_file_arrives_once_at_both_destinations_however_often_it_is_killed
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_a_destination_that_is_down_is_said_held_skipped_and_restored_from_a_backup(
+def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(site(tmp_path))
@@ -59,7 +61,7 @@ def test_a_destination_that_is_down_is_said_held_skipped_and_restored_from_a_bac
     until(lambda: len(arrived(tmp_path / "archive")) == 5, "all in the archive")
 
     def queues_now() -> dict[str, Any]:
-        return {one["name"]: one for one in gateway.status()["services"]["documents"]["destinations"]}
+        return {queue["name"]: queue for queue in gateway.status()["services"]["documents"]["destinations"]}
 
     until(lambda: queues_now()["archive"]["waiting"] == 0, "the last one to be noted")
     until(lambda: queues_now()["lab"]["reason"], "why the others wait")
@@ -75,11 +77,11 @@ def test_a_destination_that_is_down_is_said_held_skipped_and_restored_from_a_bac
     assert 'gateway_documents_waiting_documents{destination="lab"} 4.0' in metrics
     assert "DOE" not in metrics
 
-    assert "ORM^O01 C0 from WARD is put aside" in command(gateway, "skip", "lab", "--why", "broken")
+    assert "ORM^O01 C0 from WARD was dead-lettered" in command(gateway, "skip", "lab", "--why", "broken")
     command(gateway, "hold", "lab", "--why", "new server")
     (tmp_path / "away").rename(tmp_path / "lab")
     listed = [json.loads(line) for line in command(gateway, "list", "--json").splitlines()]
-    assert [(one["label"], one["outcomes"].get("lab", {}).get("state")) for one in listed] == [
+    assert [(document["label"], document["outcomes"].get("lab", {}).get("state")) for document in listed] == [
         ("ORM^O01 C0 from WARD", "refused"),
         ("ORM^O01 C1 from WARD", "waiting"),
         ("ORM^O01 C2 from WARD", "waiting"),
@@ -89,20 +91,20 @@ def test_a_destination_that_is_down_is_said_held_skipped_and_restored_from_a_bac
     assert (
         len(command(gateway, "list", "--where", "PID-3=886420133", "--where", "MSH-10=C1").splitlines()) == 2
     )
-    assert "no document matches" in command(gateway, "list", "--where", "PID-3=4712")
-    assert "expected a place such as PID-5.1" in command(gateway, "list", "--where", "PID-x=1", code=1)
+    assert "no matching documents" in command(gateway, "list", "--where", "PID-3=4712")
+    assert "expected a field path such as PID-5.1" in command(gateway, "list", "--where", "PID-x=1", code=1)
 
     backup = tmp_path / "gw.backup"
-    words = ["--config", str(gateway.config_dir), "--state", str(gateway.state)]
+    args = ["--config", str(gateway.config_dir), "--state", str(gateway.state)]
     program = [sys.executable, "-m", "gateway.cli.main"]
     (tmp_path / "passphrase").write_text("correct horse\n")
     secret = ["--passphrase-file", str(tmp_path / "passphrase")]
-    saving = [*program, "backup", str(backup), *words, *secret]
+    saving = [*program, "backup", str(backup), *args, *secret]
     subprocess.run(saving, check=True, cwd=ROOT, capture_output=True)
     assert gateway.stop()[0] == 0
     other = make_gateway(name="other")
-    words = ["--config", str(other.config_dir), "--state", str(other.state), "--force", *secret]
-    subprocess.run([*program, "restore", str(backup), *words], check=True, cwd=ROOT, capture_output=True)
+    args = ["--config", str(other.config_dir), "--state", str(other.state), "--force", *secret]
+    subprocess.run([*program, "restore", str(backup), *args], check=True, cwd=ROOT, capture_output=True)
     other.start()
     assert "held" in command(other, "status")
     assert not arrived(tmp_path / "lab")
@@ -118,20 +120,20 @@ def test_a_destination_that_is_down_is_said_held_skipped_and_restored_from_a_bac
 
     def last() -> list[tuple[Any, ...]]:
         lines = other.audit("documents")[-2:]
-        return [(one["did"], one["outcome"], one.get("documents")) for one in lines]
+        return [(record["did"], record["outcome"], record.get("documents")) for record in lines]
 
     until(lambda: last() == [("replay", "asked", None), ("replay", "done", 2)], "both in the audit file")
     assert other.stop()[0] == 0
     assert "DOE" not in gateway.logs() + other.logs() + str(other.audit("documents"))
 
 
-def test_a_reload_changes_what_is_new_and_the_rest_goes_on(
+def test_reload_adds_changes_and_removes_document_routing(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     config = site(tmp_path)
     gateway = make_gateway({key: value for key, value in config.items() if key != "documents"})
     gateway.start()
-    assert "serves no documents" in command(gateway, "status", code=1)
+    assert "documents are not available on this gateway" in command(gateway, "status", code=1)
     gateway.configure(config)
     gateway.reload()
     drop(tmp_path / "in", "1.hl7", message("ORM^O01", 1))
@@ -148,6 +150,6 @@ def test_a_reload_changes_what_is_new_and_the_rest_goes_on(
     del config["documents"]
     gateway.configure(config)
     gateway.reload()
-    assert "serves no documents" in command(gateway, "status", code=1)
+    assert "documents are not available on this gateway" in command(gateway, "status", code=1)
     assert "services" not in gateway.status()
     assert gateway.stop()[0] == 0

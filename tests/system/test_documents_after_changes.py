@@ -1,4 +1,6 @@
-"""A real gateway delivers the documents of a trial after a rollback with restarts."""
+"""Documents received while a configuration is pending confirmation are delivered after a
+rollback by restart.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ from tests.system.waiting import until
 
 @pytest.mark.long
 @pytest.mark.parametrize("fault", ["route", "path"])
-def test_the_restored_configuration_delivers_what_the_trial_did_not(
+def test_restored_configuration_delivers_documents_received_before_rollback(
     fault: str, tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     config = site(tmp_path)

@@ -1,4 +1,4 @@
-"""Refusals through a real gateway: audited in spite of `kill -9`, and sent again by their senders."""
+"""Rejected documents are audited despite `kill -9`, and their senders can resend them."""
 
 from __future__ import annotations
 
@@ -25,42 +25,42 @@ MESSAGES = 60  # before each kill
 
 
 class StrictLaboratory(Laboratory):
-    """Refuses each message whose control id ends with 7."""
+    """Rejects every message whose control ID ends with 7."""
 
     async def serve(self, reader: Any, writer: Any) -> None:
         while True:
             try:
-                found = await reader.readmessage()
+                parsed = await reader.readmessage()
             except (EOFError, ConnectionError):
                 writer.close()
                 return
-            self.messages.append(str(found.segment("MSH")[10]))
-            writer.writemessage(found.create_ack("AE" if self.messages[-1].endswith("7") else "AA"))
+            self.messages.append(str(parsed.segment("MSH")[10]))
+            writer.writemessage(parsed.create_ack("AE" if self.messages[-1].endswith("7") else "AA"))
 
 
 def queue(gateway: Gateway, name: str) -> Any:
     destinations = gateway.status()["services"]["documents"]["destinations"]
-    return next(one for one in destinations if one["name"] == name)
+    return next(destination for destination in destinations if destination["name"] == name)
 
 
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_every_answer_is_in_the_audit_however_often_the_gateway_is_killed(
+def test_every_acknowledgement_is_audited_despite_kills(
     background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     lab, port, chance = StrictLaboratory(background), free_port(), random.Random(3)
     lab.start()
     gateway = make_gateway(site(port, lab.port))
-    with sending(port) as his:
+    with sending(port) as sender:
         for first in range(0, KILLS * MESSAGES, MESSAGES):
             gateway.start()
             command(gateway, "hold", "lab", "--why", "test")
             for number in range(first, first + MESSAGES):
-                until(lambda number=number: his.try_once(message(number)), "an answer")
+                until(lambda number=number: sender.try_once(message(number)), "an answer")
             command(gateway, "release", "lab")
-            wanted = f"C{first + chance.randrange(MESSAGES)}"
-            until(lambda wanted=wanted: wanted in lab.messages, "some deliveries")
+            target_id = f"C{first + chance.randrange(MESSAGES)}"
+            until(lambda wanted=target_id: wanted in lab.messages, "some deliveries")
             gateway.kill()
     gateway.start()
     until(lambda: queue(gateway, "lab")["waiting"] == 0, "all deliveries")
@@ -68,12 +68,18 @@ def test_every_answer_is_in_the_audit_however_often_the_gateway_is_killed(
     lab.stop()
 
     lines = gateway.audit("traffic")
-    control_ids = {one["id"]: one["label"].split()[1] for one in lines if one["did"] == "received"}
-    audited = Counter((control_ids[one["id"]], one["did"]) for one in lines if "destination" in one)
-    answered = Counter((one, "refused" if one.endswith("7") else "delivered") for one in lab.messages)
-    assert len(answered) == KILLS * MESSAGES
-    assert audited.keys() == answered.keys()
-    assert audited <= answered  # a message that a kill interrupted is sent again
+    control_ids = {
+        record["id"]: record["label"].split()[1] for record in lines if record["did"] == "received"
+    }
+    audited = Counter(
+        (control_ids[record["id"]], record["did"]) for record in lines if "destination" in record
+    )
+    acknowledged = Counter(
+        (control_id, "refused" if control_id.endswith("7") else "delivered") for control_id in lab.messages
+    )
+    assert len(acknowledged) == KILLS * MESSAGES
+    assert audited.keys() == acknowledged.keys()
+    assert audited <= acknowledged  # a message that a kill interrupted is sent again
 
 
 @pytest.mark.long
@@ -97,8 +103,8 @@ def test_each_kind_of_source_can_send_a_discarded_document_again(
         assert ask(fhir, tmp_path / "ca.pem", method, path, result, **headers)[0] in {200, 201}
 
     def send_all() -> None:
-        with sending(mllp) as his:
-            until(lambda: his.try_once(message(1)), "an answer")
+        with sending(mllp) as sender:
+            until(lambda: sender.try_once(message(1)), "an answer")
         write("PUT", "Observation/a", "put", {"id": "a"})
         write("PUT", "Observation/b", "versioned", {"id": "b", "meta": {"versionId": "7"}})
         write("POST", "Observation", "post", {"identifier": [{"system": "urn:lab", "value": "c"}]})
@@ -130,5 +136,5 @@ def test_each_kind_of_source_can_send_a_discarded_document_again(
 
 
 def is_listening(port: int) -> bool:
-    with socket.socket() as one:
-        return one.connect_ex(("127.0.0.1", port)) == 0
+    with socket.socket() as sock:
+        return sock.connect_ex(("127.0.0.1", port)) == 0

@@ -1,4 +1,4 @@
-"""`gateway explain` at a running gateway: the registers it has now, what was sent, what a write needs."""
+"""`gateway explain` on a running gateway: current registers, sent messages and the steps of a write."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.system.waiting import until
 
 
 @pytest.mark.kills
-def test_a_value_and_a_command_are_followed_in_the_running_gateway(
+def test_explain_traces_a_value_and_a_command_in_a_running_gateway(
     make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     plant.setpoints[1, 100] = 0x0101
@@ -37,56 +37,60 @@ def test_a_value_and_a_command_are_followed_in_the_running_gateway(
     gateway.start()
     until(lambda: gateway.points()["d1/lamp"]["quality"] == "good", "values")
     plant.is_frozen = True
-    shown = derived(1, plant.counts[1], 2)
-    until(lambda: gateway.points()["d1/r2"]["value"] == shown, "the frozen value")
+    expected = derived(1, plant.counts[1], 2)
+    until(lambda: gateway.points()["d1/r2"]["value"] == expected, "the frozen value")
 
-    def explain(**asked: str) -> Any:
-        return gateway.get(f"/v1/explain?{urlencode(asked)}").json
+    def explain(**params: str) -> Any:
+        return gateway.get(f"/v1/explain?{urlencode(params)}").json
 
-    found = explain(tag="d1/r2")
-    assert [(step["name"], step.get("value")) for step in found["steps"]] == [
-        ("register", f"{shown >> 8:02X} {shown & 0xFF:02X}"), ("raw", shown), ("quality", "good"),
+    explanation = explain(tag="d1/r2")
+    assert [(step["name"], step.get("value")) for step in explanation["steps"]] == [
+        ("register", f"{expected >> 8:02X} {expected & 0xFF:02X}"), ("raw", expected), ("quality", "good"),
     ]  # fmt: skip
-    assert (found["value"], found["source"]) == (shown, "live")
-    whole, own = found["messages"]
-    assert json.loads(whole["payload"])["v"] == {"r2": shown}
-    assert whole["report"] == "each time it is read"
-    assert (own["topic"], json.loads(own["payload"])["v"]) == ("each/d1/r2", shown)
-    assert own["report"].startswith("sent ")
+    assert (explanation["value"], explanation["source"]) == (expected, "live")
+    device_message, tag_message = explanation["messages"]
+    assert json.loads(device_message["payload"])["v"] == {"r2": expected}
+    assert device_message["report"] == "each time it is read"
+    assert (tag_message["topic"], json.loads(tag_message["payload"])["v"]) == ("each/d1/r2", expected)
+    assert tag_message["report"].startswith("sent ")
     origin = "gateway" if SystemClock().is_synchronised() else "gateway-unsynchronised"
-    assert json.loads(own["payload"])["ts"] == origin
+    assert json.loads(tag_message["payload"])["ts"] == origin
 
     double = explain(tag="d1/double")
-    assert double["steps"][0] == {"name": "tag", "how": "d1/r2", "value": shown}
-    assert double["value"] == 2 * shown
+    assert double["steps"][0] == {"name": "tag", "how": "d1/r2", "value": expected}
+    assert double["value"] == 2 * expected
 
     by_hand = ["substitute", "d1/r3", "5", "--why", "sensor is out", "--state", str(gateway.state)]
     assert CliRunner().invoke(cli, by_hand).exit_code == 0
-    held = explain(tag="d1/r3")
-    assert (held["value"], held["quality"]) == (5, "uncertain/substituted")
-    assert held["steps"][1]["value"] == derived(1, plant.counts[1], 3), "what the device says is shown too"
-    assert "sensor is out" in next(one["how"] for one in held["steps"] if one["name"] == "substituted")
+    substituted = explain(tag="d1/r3")
+    assert (substituted["value"], substituted["quality"]) == (5, "uncertain/substituted")
+    assert substituted["steps"][1]["value"] == derived(1, plant.counts[1], 3), (
+        "what the device says is shown too"
+    )
+    assert "sensor is out" in next(
+        step["how"] for step in substituted["steps"] if step["name"] == "substituted"
+    )
 
     written = len(plant.writes)
     command = explain(tag="d1/lamp", write="true")
     assert command["steps"][-1]["value"] == "06 00 64 01 09", "the other bits are kept as they are"
     assert len(plant.writes) == written
 
-    refused = gateway.get("/v1/explain?tag=d1/nothing")
-    assert refused.code == 400
-    assert "found no tag 'd1/nothing'" in refused.json["error"]
+    rejected = gateway.get("/v1/explain?tag=d1/nothing")
+    assert rejected.code == 400
+    assert "found no tag 'd1/nothing'" in rejected.json["error"]
     assert gateway.get("/v1/explain?tig=1").code == 400
 
     host, port = gateway.http
     url = f"http://{host}:{port}"
-    said = CliRunner().invoke(cli, ["explain", "d1/r2", "--url", url])
-    assert f"d1/r2  {shown}  good  live, read" in said.output
-    wrong = CliRunner().invoke(cli, ["explain", "d1/nothing", "--url", url])
-    assert str(wrong.exception).startswith("found no tag 'd1/nothing'")
+    result = CliRunner().invoke(cli, ["explain", "d1/r2", "--url", url])
+    assert f"d1/r2  {expected}  good  live, read" in result.output
+    failed = CliRunner().invoke(cli, ["explain", "d1/nothing", "--url", url])
+    assert str(failed.exception).startswith("found no tag 'd1/nothing'")
 
     plant.stop()
     until(lambda: gateway.points()["d1/r2"]["quality"] == "bad/comm-lost", "the loss to show")
     lost = explain(tag="d1/r2")
     assert (lost.get("value"), lost["quality"]) == (None, "bad/comm-lost")
-    assert lost["steps"][0]["how"] == "nothing could be read the last time"
+    assert lost["steps"][0]["how"] == "the last read failed"
     assert gateway.stop()[0] == 0

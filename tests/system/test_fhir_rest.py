@@ -1,4 +1,6 @@
-"""Resources through a real gateway to FHIR servers that nobody here wrote, over a line that loses answers."""
+"""Resources sent through a real gateway to third-party FHIR servers, over a connection that
+drops responses.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ def site(folder: Path, url: str, **keys: Any) -> dict[str, Any]:
 
 
 def result(number: int) -> dict[str, Any]:
-    """Half of them have an identifier of their own."""
+    """Return an Observation. Odd-numbered ones have an identifier."""
     identifier = {"identifier": [{"system": "urn:lab", "value": f"R{number}"}]} if number % 2 else {}
     return {
         "resourceType": "Observation",
@@ -59,23 +61,23 @@ def drop(folder: Path, number: int) -> None:
 
 
 def observations(url: str) -> list[str]:
-    """What the server has, as it says it."""
-    with urllib.request.urlopen(f"{url}/Observation?_count=1000", timeout=patience(10)) as answer:
-        bundle = json.load(answer)
-    return sorted(one["resource"]["code"]["text"] for one in bundle.get("entry", ()))
+    """Return the code text of each Observation on the server."""
+    with urllib.request.urlopen(f"{url}/Observation?_count=1000", timeout=patience(10)) as response:
+        bundle = json.load(response)
+    return sorted(entry["resource"]["code"]["text"] for entry in bundle.get("entry", ()))
 
 
 @contextmanager
 def node_server(folder: Path) -> Iterator[str]:
-    """node-fhir-server-core, which ignores conditions: its address."""
-    port, said = free_port(), folder / "node.txt"
-    with said.open("wb") as output:
+    """Run node-fhir-server-core, which ignores conditional requests, and yield its URL."""
+    port, log_path = free_port(), folder / "node.txt"
+    with log_path.open("wb") as output:
         command = ["node", "server.js", str(port)]
         server = subprocess.Popen(
             command, cwd=require("fhir-rest"), stdout=output, env={**os.environ, "DELAY": "20"}
         )
     try:
-        until(lambda: "READY" in said.read_text(), "the server listens")
+        until(lambda: "READY" in log_path.read_text(), "the server listens")
         yield f"http://127.0.0.1:{port}/4_0_1"
     finally:
         server.kill()
@@ -83,7 +85,7 @@ def node_server(folder: Path) -> Iterator[str]:
 
 
 def deliver_all(gateway: Gateway, folder: Path, proxy: LossyProxy, url: str, *, kills: int = 0) -> None:
-    """Until the server has each resource once; the gateway is killed now and then."""
+    """Deliver all resources, killing the gateway `kills` times, and check that the server has each once."""
     gateway.start()
     for number in range(RESOURCES):
         drop(folder, number)
@@ -100,8 +102,8 @@ def deliver_all(gateway: Gateway, folder: Path, proxy: LossyProxy, url: str, *, 
         "an empty queue",
         within_s=60,
     )
-    said = command(gateway, "replay", "emr", "--from", "-1h")
-    assert f"{RESOURCES} documents" in said
+    replay_output = command(gateway, "replay", "emr", "--from", "-1h")
+    assert f"{RESOURCES} documents" in replay_output
     until(
         lambda: gateway.status()["services"]["documents"]["destinations"][0]["waiting"] == 0,
         "an empty queue",
@@ -116,7 +118,7 @@ def deliver_all(gateway: Gateway, folder: Path, proxy: LossyProxy, url: str, *, 
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("write", ["create", pytest.param("update", marks=pytest.mark.long)])
-def test_nothing_is_lost_or_there_twice_on_a_line_that_loses_answers(
+def test_lost_responses_cause_no_loss_or_duplicates(
     write: str, tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     with node_server(tmp_path) as url:
@@ -128,18 +130,18 @@ def test_nothing_is_lost_or_there_twice_on_a_line_that_loses_answers(
 
 @contextmanager
 def hapi_server(folder: Path) -> Iterator[str]:
-    """HAPI's server, as most Java systems use it: its address."""
+    """Run the HAPI FHIR server, which most Java systems use, and yield its URL."""
     if shutil.which("mvn") is None or shutil.which("javac") is None:
         pytest.skip("Maven or a JDK is missing")
     copy = ["mvn", "-q", "-B", "-f", HAPI, "dependency:copy-dependencies", f"-DoutputDirectory={folder}/lib"]
     subprocess.run(copy, check=True, timeout=patience(240))
-    path, port, said = f"{folder}/lib/*:{folder}", free_port(), folder / "hapi.txt"
+    path, port, log_path = f"{folder}/lib/*:{folder}", free_port(), folder / "hapi.txt"
     compile_ = ["javac", "-cp", path, "-d", folder, HAPI / "HapiServer.java"]
     subprocess.run(compile_, check=True, timeout=patience(60))
-    with said.open("wb") as output:
+    with log_path.open("wb") as output:
         server = subprocess.Popen(["java", "-cp", path, "HapiServer", str(port)], stdout=output, cwd=folder)
     try:
-        until(lambda: "READY" in said.read_text(), "HAPI listens", within_s=60)
+        until(lambda: "READY" in log_path.read_text(), "HAPI listens", within_s=60)
         yield f"http://127.0.0.1:{port}/r4"
     finally:
         server.kill()

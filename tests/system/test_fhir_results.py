@@ -1,4 +1,4 @@
-"""Results of a laboratory on a FHIR server, as docs/documents.md shows it: through a real gateway."""
+"""The example in docs/documents.md: laboratory results go through a real gateway to a FHIR server."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ REPORT = (
 
 def example() -> Any:
     text = (ROOT / "docs" / "documents.md").read_text()
-    (found,) = re.findall(r"^```yaml fhir\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
-    node, wrong = read(found.encode(), "documents.md")
+    (block,) = re.findall(r"^```yaml fhir\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+    node, errors = read(block.encode(), "documents.md")
     assert node is not None
-    assert not wrong
+    assert not errors
     return plain(node)
 
 
 def tell(connection: socket.socket, message: str) -> bytes:
-    """The answer to a message over MLLP."""
+    """Send a message over MLLP and return the response."""
     connection.sendall(b"\x0b" + message.encode() + b"\x1c\r")
-    answer = b""
-    while not answer.endswith(b"\x1c\r"):
-        answer += connection.recv(4096)
-    return answer
+    response = b""
+    while not response.endswith(b"\x1c\r"):
+        response += connection.recv(4096)
+    return response
 
 
 def test_results_reach_the_server_and_a_correction_changes_them(
@@ -74,5 +74,7 @@ def test_results_reach_the_server_and_a_correction_changes_them(
 
 
 def waiting(gateway: Gateway) -> int:
-    """Documents that still wait."""
-    return sum(one["waiting"] for one in gateway.status()["services"]["documents"]["destinations"])
+    """Return the number of queued documents."""
+    return sum(
+        destination["waiting"] for destination in gateway.status()["services"]["documents"]["destinations"]
+    )

@@ -1,4 +1,6 @@
-"""The FHIR server of a real gateway that is killed while others write: what was answered is there once."""
+"""The FHIR server of a gateway that is killed during writes stores each acknowledged resource
+exactly once.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,9 @@ KILLS = (5, 12)
 
 
 def site(folder: Path, port: int, out: Path) -> dict[str, Any]:
-    """What others write goes to an archive; messages, images and values of a device are shown, too."""
+    """Return a configuration that archives client writes and also serves messages, images and
+    device values.
+    """
     (folder / "ward").mkdir()
     (folder / "ward" / "1.hl7").write_text(ADMISSION)
     (folder / "scans").mkdir()
@@ -84,7 +88,7 @@ def site(folder: Path, port: int, out: Path) -> dict[str, Any]:
 
 
 @pytest.mark.kills
-def test_what_was_answered_is_shown_and_passed_on_once(
+def test_acknowledged_resources_are_served_and_forwarded_once(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     port, out = free_port(), tmp_path / "out"
@@ -93,7 +97,7 @@ def test_what_was_answered_is_shown_and_passed_on_once(
     gateway.start()
 
     def write(number: int) -> int | None:
-        """As a careful client: again until there is an answer, on the condition that it is not there."""
+        """Attempt a conditional create, which is safe to retry. Return the status, or None on failure."""
         identifier = {"system": "urn:lab", "value": str(number)}
         code = {"text": f"K{number}", "coding": [{"system": "urn:lab", "code": "K"}]}
         result = {"resourceType": "Observation", "status": "final", "code": code, "identifier": [identifier]}
@@ -112,16 +116,16 @@ def test_what_was_answered_is_shown_and_passed_on_once(
             gateway.kill()
             under_way.join()
             gateway.start()
-        until(lambda one=number: write(one), f"an answer to {number}")
-    for query in HELD:  # also through all kills
-        until(lambda one=query: ask(port, tmp_path / "ca.pem", "GET", one)[1]["total"], query)
-    _, shown = ask(port, tmp_path / "ca.pem", "GET", "Observation?code=urn:lab%7C&_count=100")
-    texts = Counter(one["resource"]["code"]["text"] for one in shown["entry"])
+        until(lambda index=number: write(index), f"an answer to {number}")
+    for query in HELD:  # these must survive the kills too
+        until(lambda path=query: ask(port, tmp_path / "ca.pem", "GET", path)[1]["total"], query)
+    _, bundle = ask(port, tmp_path / "ca.pem", "GET", "Observation?code=urn:lab%7C&_count=100")
+    texts = Counter(entry["resource"]["code"]["text"] for entry in bundle["entry"])
     assert texts == {f"K{number}": 1 for number in range(WRITES)}
     until(lambda: len(list(out.iterdir())) >= WRITES, "every document")
     assert gateway.stop()[0] == 0
-    assert not re.search(r"\bdoe\b", gateway.logs(), re.IGNORECASE)  # who was searched by name, too
-    arrived = Counter(json.loads(one.read_text())["code"]["text"] for one in out.iterdir())
+    assert not re.search(r"\bdoe\b", gateway.logs(), re.IGNORECASE)  # not even the name that was searched for
+    arrived = Counter(json.loads(file.read_text())["code"]["text"] for file in out.iterdir())
     assert arrived == texts
     reads = [line for line in gateway.audit("traffic") if "code" in line.get("places", ())]
     assert len(reads[-1]["resources"]) == WRITES

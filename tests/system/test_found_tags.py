@@ -1,4 +1,4 @@
-"""`match` at a device: its tags are found at the server, and known from then on."""
+"""A device with `match` discovers its tags on the server and remembers them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def site(url: str) -> dict[str, Any]:
     }
 
 
-def test_tags_are_found_once_and_known_from_then_on(
+def test_discovered_tags_are_remembered_across_restarts(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     async def change(press: Machine) -> None:
@@ -51,10 +51,10 @@ def test_tags_are_found_once_and_known_from_then_on(
             await asyncio.to_thread(steps, {"press/Press.Setpoint": "good"})
             await asyncio.to_thread(gateway.stop)
             await change(press)
-            there = {"press/New": "good", "press/Press.Setpoint": "bad/no-such-address"}
-            await asyncio.to_thread(steps, there)
+            after_change = {"press/New": "good", "press/Press.Setpoint": "bad/no-such-address"}
+            await asyncio.to_thread(steps, after_change)
             await asyncio.to_thread(gateway.stop)
-        await asyncio.to_thread(steps, dict.fromkeys(there, "bad/comm-lost"))
+        await asyncio.to_thread(steps, dict.fromkeys(after_change, "bad/comm-lost"))
         await asyncio.to_thread(gateway.stop)
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""The past of a real gateway: asked while it runs, after SIGKILL without it, and after the next start."""
+"""A real gateway's history, queried while it runs, offline after SIGKILL, and after a restart."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.kills
 
 
 def config(plant: Plant) -> dict[str, Any]:
-    """No uplink: what is there is there for history."""
+    """Return a configuration without an uplink, so that values are stored only for history."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -36,9 +36,9 @@ def config(plant: Plant) -> dict[str, Any]:
     }
 
 
-def history(*words: str, note: str = "") -> str:
-    """What the command says; `note`: to people, besides."""
-    done = say("history", *words)
+def history(*args: str, note: str = "") -> str:
+    """Run `gateway history` and return its output. `note` is the expected standard error."""
+    done = say("history", *args)
     assert (done.returncode, done.stderr) == (0, note), done.stderr
     return done.stdout
 
@@ -47,7 +47,7 @@ def counts(rows: list[dict[str, Any]]) -> list[int]:
     return [row["value"] for row in rows if row["kind"] == "value"]
 
 
-def test_values_seen_in_the_past_are_there_after_a_kill_and_the_time_between_is_a_gap(
+def test_history_survives_a_kill_and_shows_the_downtime_as_a_gap(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(config(plant))
@@ -70,14 +70,14 @@ def test_values_seen_in_the_past_are_there_after_a_kill_and_the_time_between_is_
     assert after[: len(offline)] == offline
     gaps = [row for row in after if row["kind"] == "gap"]
     assert [gap["reason"] for gap in gaps] == ["the gateway was not running"]
-    place = after.index(gaps[0])
-    assert place == len(offline)
-    assert {row["e"] for row in after[:place]} != {row["e"] for row in after[place + 1 :]}
-    assert offline[-1]["time"] <= gaps[0]["from"] < gaps[0]["to"] <= after[place + 1]["time"]
+    gap_index = after.index(gaps[0])
+    assert gap_index == len(offline)
+    assert {row["e"] for row in after[:gap_index]} != {row["e"] for row in after[gap_index + 1 :]}
+    assert offline[-1]["time"] <= gaps[0]["from"] < gaps[0]["to"] <= after[gap_index + 1]["time"]
     assert {row["quality"] for row in after if row["kind"] == "value"} == {"good"}
 
     [span] = ask(gateway, tag=tag, every="1d", **{"from": gaps[0]["from"], "to": gaps[0]["to"]})
-    assert span["good"] < 0.1  # nothing is drawn across
+    assert span["good"] < 0.1  # values are not carried across the gap
     values = [row for row in ask(gateway, tag="pump/*", every="500ms", **{"from": "-1m"}) if row["count"]]
     assert len({row["name"] for row in values}) == len(counting_tags("fast"))
 
@@ -88,7 +88,7 @@ def test_values_seen_in_the_past_are_there_after_a_kill_and_the_time_between_is_
     spans = history(tag, url, "--every", "1s", "--from", "-2m")
     assert re.search(r"time .*mean +min +max +count +good", spans)
     assert max(map(len, spans.splitlines())) <= 80
-    note = "the first 30 rows; --limit asks for more\n"
+    note = "showing the first 30 rows; use --limit for more\n"
     first = history(tag, url, "--format", "csv", "--limit", "30", note=note)
     rows = list(csv.DictReader(io.StringIO(first)))
     assert [int(row["value"]) for row in rows if row["kind"] == "value"] == counts(after[: len(rows)])
@@ -99,12 +99,10 @@ def test_values_seen_in_the_past_are_there_after_a_kill_and_the_time_between_is_
     assert gateway.stop()[0] == 0
 
 
-def test_what_makes_no_sense_is_refused_with_words(
-    plant: Plant, make_gateway: Callable[..., Gateway]
-) -> None:
+def test_invalid_query_is_rejected_with_a_reason(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     gateway = make_gateway(config(plant))
     gateway.start()
-    for query, said in {
+    for query, expected in {
         "": "tag: found none",
         "tag=pump": "device/tag with one slash",
         "tag=a/b&every=5": "every: found '5', expected a duration",
@@ -115,30 +113,30 @@ def test_what_makes_no_sense_is_refused_with_words(
         "tag=a/b&to=now&to=now": "to: found 2 of it",
         "tag=a/b&step=1": "unknown parameter 'step'",
     }.items():
-        answer = gateway.get(f"/v1/history?{query}")
-        assert answer.code == 400, query
-        assert said in answer.json["error"]
+        response = gateway.get(f"/v1/history?{query}")
+        assert response.code == 400, query
+        assert expected in response.json["error"]
 
 
 @pytest.mark.long
-def test_tools_find_the_gateway_of_their_folder_and_name_tags_that_are_none(
+def test_commands_find_the_local_gateway_and_report_unknown_tags(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = make_gateway(config(plant))
     gateway.start()
     until(lambda: ask(gateway, tag="pump/*"), "something to be recorded")
 
-    def tool(*words: str) -> subprocess.CompletedProcess[str]:
+    def tool(*args: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [sys.executable, "-m", "gateway.cli.main", *words],
+            [sys.executable, "-m", "gateway.cli.main", *args],
             capture_output=True, text=True, check=False, cwd=gateway.folder, timeout=patience(30),
             env={"PATH": "/usr/bin", "PYTHONPATH": str(ROOT)},
         )  # fmt: skip
 
     tag = next(iter(counting_tags("fast")))
     assert f"pump/{tag}" in tool("explain", f"pump/{tag}").stdout, "without --url"
-    found = tool("history", f"pump/{tag}", f"pump/{tag}x")
-    assert tag in found.stdout
-    assert f"there is no tag 'pump/{tag}x' — did you mean 'pump/{tag}'?" in found.stderr.splitlines()
+    result = tool("history", f"pump/{tag}", f"pump/{tag}x")
+    assert tag in result.stdout
+    assert f"unknown tag 'pump/{tag}x' — did you mean 'pump/{tag}'?" in result.stderr.splitlines()
     assert gateway.stop()[0] == 0
-    assert "no gateway answers" in tool("explain", f"pump/{tag}").stderr
+    assert "no gateway is responding" in tool("explain", f"pump/{tag}").stderr

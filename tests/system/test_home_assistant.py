@@ -1,4 +1,4 @@
-"""Home Assistant finds the points of a running gateway, switches them, and forgets what is gone."""
+"""Home Assistant discovers a running gateway's points, switches them, and drops removed ones."""
 
 from __future__ import annotations
 
@@ -48,33 +48,42 @@ def site(plant: Plant, port: int, *tags: str) -> dict[str, Any]:
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_points_appear_are_switched_and_go(
+def test_points_are_announced_switched_and_withdrawn(
     tmp_path: Path, plant: Plant, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     with mosquitto(tmp_path) as broker:
-        home = PahoListener(broker.port, "homeassistant/#", "p/#", name="home")
-        background.at_end.append(home.close)
+        listener = PahoListener(broker.port, "homeassistant/#", "p/#", name="home")
+        background.at_end.append(listener.close)
 
         def configs() -> dict[str, Any]:
-            """What stands at the broker now, by name."""
-            found = {one.topic: one.payload for one in tuple(home.heard) if one.topic.endswith("/config")}
-            said = [json.loads(payload) for payload in found.values() if payload]
-            return {one["name"]: one for one in said}
+            """Return the current discovery messages by name."""
+            latest = {
+                message.topic: message.payload
+                for message in tuple(listener.heard)
+                if message.topic.endswith("/config")
+            }
+            decoded = [json.loads(payload) for payload in latest.values() if payload]
+            return {entity["name"]: entity for entity in decoded}
 
         gateway = make_gateway(site(plant, broker.port, "temp", "pump"))
         gateway.start()
         until(lambda: {*configs()} == {"temp", "pump"}, "both to be announced")
         pump = configs()["pump"]
-        home.wait_for(lambda one: one.topic == pump["state_topic"], "its state")
-        home.publish(pump["command_topic"], pump["payload_on"].encode())
-        until(lambda: home.on(pump["state_topic"])[-1].json["v"] is True, "it to be on")
+        listener.wait_for(lambda message: message.topic == pump["state_topic"], "its state")
+        listener.publish(pump["command_topic"], pump["payload_on"].encode())
+        until(lambda: listener.on(pump["state_topic"])[-1].json["v"] is True, "it to be on")
         assert configs()["temp"]["unit_of_measurement"] == "°C"
         assert (configs()["temp"]["min"], configs()["temp"]["max"]) == (5, 90)
 
-        told = len(home.heard)
-        home.publish("homeassistant/status", b"online")
-        until(lambda: sum(one.topic.endswith("/config") for one in home.heard[told:]) == 2, "both again")
+        received_count = len(listener.heard)
+        listener.publish("homeassistant/status", b"online")
+        until(
+            lambda: (
+                sum(message.topic.endswith("/config") for message in listener.heard[received_count:]) == 2
+            ),
+            "both again",
+        )
 
         gateway.configure(site(plant, broker.port, "temp", "level"))
         gateway.reload()
@@ -89,76 +98,76 @@ def test_points_appear_are_switched_and_go(
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_values_that_nobody_retains_come_again_when_it_has_started(
+def test_unretained_values_are_resent_when_home_assistant_starts(
     tmp_path: Path, plant: Plant, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     with mosquitto(tmp_path) as broker:
-        home = PahoListener(broker.port, "p/#", name="home")
-        background.at_end.append(home.close)
-        wanted = site(plant, broker.port, "level")
-        wanted["publish"][0] |= {"retain": False, "report": {"heartbeat": "1h"}}
-        wanted["commands"] = []
-        gateway = make_gateway(wanted)
+        listener = PahoListener(broker.port, "p/#", name="home")
+        background.at_end.append(listener.close)
+        config = site(plant, broker.port, "level")
+        config["publish"][0] |= {"retain": False, "report": {"heartbeat": "1h"}}
+        config["commands"] = []
+        gateway = make_gateway(config)
         gateway.start()
-        home.wait_for(lambda one: one.topic == "p/d1/level", "its value")
-        told = len(home.on("p/d1/level"))
-        home.publish("homeassistant/status", b"online")
-        until(lambda: len(home.on("p/d1/level")) > told, "the constant value to come again")
+        listener.wait_for(lambda message: message.topic == "p/d1/level", "its value")
+        received_count = len(listener.on("p/d1/level"))
+        listener.publish("homeassistant/status", b"online")
+        until(lambda: len(listener.on("p/d1/level")) > received_count, "the constant value to come again")
         assert gateway.stop()[0] == 0
 
 
 class Home(LinePeer):
-    """Home Assistant itself, with its MQTT integration; asked as `home.py` has it."""
+    """A real Home Assistant with its MQTT integration, controlled through `home.py`."""
 
     def press(self, service: str, entity: str, **data: Any) -> None:
-        """What somebody does there."""
+        """Call a service on an entity, as a user would."""
         domain = entity.partition(".")[0]
         self.ask(f"call {domain} {service} {json.dumps({'entity_id': entity, **data})}")
 
-    def shows(self, **wanted: str) -> bool:
-        """Whether the tags are shown so."""
+    def shows(self, **expected: str) -> bool:
+        """Return whether the tags have these states."""
         named = {entity.partition(".")[2]: state for entity, state in self.ask("states").items()}
-        return {name[3:]: state for name, state in named.items() if name.startswith("d1_")} == wanted
+        return {name[3:]: state for name, state in named.items() if name.startswith("d1_")} == expected
 
 
 @contextmanager
 def home_assistant(folder: Path, port: int) -> Iterator[Home]:
-    """It starts, and answers once it listens to the broker."""
+    """Start Home Assistant. It responds once it has subscribed at the broker."""
     program = [require("homeassistant"), str(Path(__file__).parent / "home_assistant/home.py")]
     folder.mkdir()
-    with line_peer(Home, [*program, str(folder), str(port)]) as home:
-        yield home
+    with line_peer(Home, [*program, str(folder), str(port)]) as assistant:
+        yield assistant
 
 
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_home_assistant_itself_shows_what_was_read_and_sets_it(
+def test_real_home_assistant_shows_and_sets_values(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     plant.setpoints.update({(1, 100): 205, (1, 101): 3, (1, 102): 1, (1, 103): 500})
-    with mosquitto(tmp_path) as broker, home_assistant(tmp_path / "home", broker.port) as home:
+    with mosquitto(tmp_path) as broker, home_assistant(tmp_path / "home", broker.port) as assistant:
         gateway = make_gateway()
-        text = yaml.safe_dump(site(plant, broker.port, *TAGS))  # JSON has no numbers as keys
+        text = yaml.safe_dump(site(plant, broker.port, *TAGS))  # JSON does not allow numeric keys
         (gateway.config_dir / "gateway.yaml").write_text(text)
         gateway.start()
-        assert home.ask("log") == [], "it is up"
+        assert assistant.ask("log") == [], "it is up"
         seen = {
             "temp": "20.5", "pump": "off", "level": "3", "alarm": "off", "mode": "auto", "shown": "auto",
             "text": "high", "energy": "500",
         }  # fmt: skip
-        until(lambda: home.shows(**seen), "all to be shown")
-        home.press("turn_on", "switch.d1_pump")
-        home.press("set_value", "number.d1_temp", value=42.5)
-        home.press("select_option", "select.d1_mode", option="off")
+        until(lambda: assistant.shows(**seen), "all to be shown")
+        assistant.press("turn_on", "switch.d1_pump")
+        assistant.press("set_value", "number.d1_temp", value=42.5)
+        assistant.press("select_option", "select.d1_mode", option="off")
         seen |= {"pump": "on", "temp": "42.5", "mode": "off", "shown": "off"}
-        until(lambda: home.shows(**seen), "what was set there")
+        until(lambda: assistant.shows(**seen), "what was set there")
         assert [plant.setpoints[1, register] for register in (100, 102)] == [425, 0]
 
         plant.stop()
         lost = dict.fromkeys(seen, "unknown") | dict.fromkeys(("text", "shown"), "unavailable")
-        until(lambda: home.shows(**lost), "the device to be lost")
+        until(lambda: assistant.shows(**lost), "the device to be lost")
         assert gateway.stop()[0] == 0
-        until(lambda: home.shows(**dict.fromkeys(seen, "unavailable")), "the gateway to be gone")
-        assert home.ask("log") == []
+        until(lambda: assistant.shows(**dict.fromkeys(seen, "unavailable")), "the gateway to be gone")
+        assert assistant.ask("log") == []

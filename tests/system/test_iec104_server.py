@@ -1,4 +1,4 @@
-"""The gateway as an IEC 60870-5-104 server, with c104 as its control centre; behind it a Modbus plant."""
+"""The gateway as an IEC 60870-5-104 server for a Modbus plant, with c104 as the control centre."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ SHOWN: dict[str, dict[str, Any]] = {
     "share": {"actual": pytest.approx(-0.25, abs=1e-4)}, "whole": {"actual": -1234}, "real": {"actual": 3.5},
     "energy": {"counter": -77},
 }  # fmt: skip
-COMMANDS = {  # what c104_peer.py sends, and the registers after it
+COMMANDS = {  # the commands that c104_peer.py sends, and the resulting register values
     "C_SC_NA_1": ("single", [1]), "C_DC_NA_1": ("double", [2]), "C_RC_NA_1": ("step", [2]),
     "C_SE_NA_1": ("share", [0x3F00, 0]), "C_SE_NB_1": ("whole", [0x10000 - 99]),
     "C_SE_NC_1": ("real", [0x4010, 0]), "C_BO_NA_1": ("bits", [0, 0]),  # c104 2.2.1 always sends 0
@@ -67,7 +67,7 @@ COMMANDS = {  # what c104_peer.py sends, and the registers after it
 
 
 def site(plant: Plant, expose: list[dict[str, Any]], tags: dict[str, Any], **server: Any) -> dict[str, Any]:
-    """One device southwards, and a server of one station."""
+    """Return a configuration with one Modbus device and a server with one station."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -84,8 +84,8 @@ def site(plant: Plant, expose: list[dict[str, Any]], tags: dict[str, Any], **ser
 
 
 def every_type() -> list[dict[str, Any]]:
-    """Each type at 1000 and its number, each command at 2000 and its number, as c104_peer.py has them."""
-    found = [
+    """Expose each type at 1000 + type ID and each command at 2000 + type ID, as c104_peer.py expects."""
+    points = [
         {f"d1/{tag}": {"at": 1000 + TypeId[name], "type": name}}
         for tag, names in TYPES.items()
         for name in names
@@ -93,13 +93,13 @@ def every_type() -> list[dict[str, Any]]:
     for name, (tag, _words) in COMMANDS.items():
         family = TYPES[tag][0]
         address = 2000 + TypeId[name]
-        found.append(
+        points.append(
             {f"d1/{tag}": {"at": 1000 + address, "type": family, "write": True, "command_at": address}}
         )
-    found.append(
+    points.append(
         {"d1/double": {"at": 3998, "type": "double", "write": True, "command_at": 2998, "select": True}}
     )
-    return found
+    return points
 
 
 @pytest.fixture
@@ -107,20 +107,22 @@ def centre(plant: Plant, make_gateway: Callable[..., Gateway]) -> Iterator[tuple
     """The gateway with one point of every type, and c104 started."""
     require("c104")
     for first, words in WORDS.items():
-        for place, word in enumerate(words):
-            plant.setpoints[1, first + place] = word
+        for offset, word in enumerate(words):
+            plant.setpoints[1, first + offset] = word
     plant.setpoints[1, 10_000] = 1
     tags = {name: {**tag, "write": {}} for name, tag in POINTS.items()}
     gateway = make_gateway(site(plant, every_type(), tags, command_age="0s", clock="accept"))
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
     client = ControlCentre(gateway.server_port())
     until(lambda: client.order("unmute"), "c104 is connected, and started")
     yield gateway, client
     client.close()
 
 
-def test_c104_is_told_of_every_type_and_sees_the_same_when_it_asks(
+def test_c104_receives_every_type_spontaneously_and_by_interrogation(
     plant: Plant, centre: tuple[Gateway, ControlCentre]
 ) -> None:
     _gateway, client = centre
@@ -132,34 +134,34 @@ def test_c104_is_told_of_every_type_and_sees_the_same_when_it_asks(
     now = datetime.datetime.now(datetime.UTC)
     for tag, names in TYPES.items():
         for name in names:
-            said = latest(name, 3)
-            assert said["value"] == name
+            value = latest(name, 3)
+            assert value["value"] == name
             expected = SHOWN.get(tag, {"M_PS_NA_1": {"status": 2}, "M_EP_TD_1": {"state": 2}}.get(name, {}))
-            assert {key: said[key] for key in expected} == expected, said
-            assert said["quality"] == 0, said
+            assert {key: value[key] for key in expected} == expected, value
+            assert value["quality"] == 0, value
             if TypeId[name] >= TypeId.M_SP_TB_1:
-                at = datetime.datetime.fromisoformat(said["recorded_at"]).replace(tzinfo=datetime.UTC)
+                at = datetime.datetime.fromisoformat(value["recorded_at"]).replace(tzinfo=datetime.UTC)
                 assert abs((now - at).total_seconds()) < 60
     client.said.clear()
     assert client.order("interrogation")
     assert client.order("counters")
     for tag, names in TYPES.items():
-        said = latest(names[0], 37 if tag == "energy" else 20)
-        assert said["value"] == names[0]
-        assert {key: said[key] for key in SHOWN.get(tag, {})} == SHOWN.get(tag, {}), said
+        value = latest(names[0], 37 if tag == "energy" else 20)
+        assert value["value"] == names[0]
+        assert {key: value[key] for key in SHOWN.get(tag, {})} == SHOWN.get(tag, {}), value
     plant.stop()
     address = 1000 + TypeId.M_SP_TB_1
-    until(lambda: any(one["quality"] & 128 for one in client.values(address)), "the device is gone: IV")
+    until(lambda: any(event["quality"] & 128 for event in client.values(address)), "the device is gone: IV")
 
 
-def test_c104_commands_and_the_device_has_it(plant: Plant, centre: tuple[Gateway, ControlCentre]) -> None:
+def test_c104_commands_reach_the_device(plant: Plant, centre: tuple[Gateway, ControlCentre]) -> None:
     gateway, client = centre
     assert client.order("clock")
     assert client.order("test")
     for name, (tag, words) in COMMANDS.items():
         assert client.order(name), name
         first = 10_000 if tag == "single" else int(POINTS[tag]["at"].partition(":")[2])
-        assert [plant.setpoints[1, first + place] for place in range(len(words))] == words, name
+        assert [plant.setpoints[1, first + offset] for offset in range(len(words))] == words, name
     plant.setpoints[1, 101] = 1
     assert client.order("careful"), "selected, then executed"
     assert plant.setpoints[1, 101] == 2
@@ -172,25 +174,25 @@ def test_c104_commands_and_the_device_has_it(plant: Plant, centre: tuple[Gateway
 
 
 @pytest.mark.long
-def test_over_tls_only_who_shows_a_certificate_is_served(
+def test_tls_requires_a_trusted_client_certificate(
     plant: Plant, make_gateway: Callable[..., Gateway], tmp_path: Path
 ) -> None:
-    ours, others = Authority(tmp_path, "plant"), Authority(tmp_path, "elsewhere")
-    certificate, key = ours.issue("localhost")
-    files = {"ca": str(ours.file), "cert": str(certificate), "key_file": str(key)}
+    trusted, others = Authority(tmp_path, "plant"), Authority(tmp_path, "elsewhere")
+    certificate, key = trusted.issue("localhost")
+    files = {"ca": str(trusted.file), "cert": str(certificate), "key_file": str(key)}
     tags = {"level": {"at": "hr:104", "type": "uint16"}}
     points = [{"d1/level": {"at": 1, "type": "float"}}]
     gateway = make_gateway(site(plant, points, tags, transport="tls", **files))
     gateway.start()
 
-    def greeting(shown: tuple[Path, Path] | None) -> bytes:
-        """What the station answers to STARTDT act; nothing where it ends the connection."""
-        context = ssl.create_default_context(cafile=str(ours.file))
-        if shown is not None:
-            context.load_cert_chain(*shown)
+    def handshake(credentials: tuple[Path, Path] | None) -> bytes:
+        """Return the response to STARTDT act, or empty bytes if the station closes the connection."""
+        context = ssl.create_default_context(cafile=str(trusted.file))
+        if credentials is not None:
+            context.load_cert_chain(*credentials)
         with (
-            socket.create_connection((LOOPBACK, gateway.server_port()), timeout=patience(10)) as plain,
-            context.wrap_socket(plain, server_hostname="localhost") as secured,
+            socket.create_connection((LOOPBACK, gateway.server_port()), timeout=patience(10)) as sock,
+            context.wrap_socket(sock, server_hostname="localhost") as secured,
         ):
             try:
                 secured.sendall(bytes.fromhex("68 04 07 00 00 00"))
@@ -198,19 +200,19 @@ def test_over_tls_only_who_shows_a_certificate_is_served(
             except (ssl.SSLError, ConnectionError):
                 return b""
 
-    assert greeting(ours.issue("centre")) == bytes.fromhex("68 04 0b 00 00 00")
-    assert greeting(others.issue("mallory")) == b""
-    assert greeting(None) == b""
+    assert handshake(trusted.issue("centre")) == bytes.fromhex("68 04 0b 00 00 00")
+    assert handshake(others.issue("mallory")) == b""
+    assert handshake(None) == b""
     assert gateway.server()["refused_total"] == 2
 
 
 def counts_of(client: ControlCentre) -> list[int]:
-    """What the counter of the plant was, event by event."""
-    return [int(one["blob"]) for one in client.values(1)]
+    """Return the plant's counter value from each event."""
+    return [int(event["blob"]) for event in client.values(1)]
 
 
 def counting(plant: Plant, make_gateway: Callable[..., Gateway], scan: str) -> Gateway:
-    """A gateway with the counting block, each register an object."""
+    """Create a gateway that exposes each register of the counting block as an object."""
     points = {
         "d1/count": {"at": 1, "type": "bitstring"},
         "d1/r*": {"at": 11, "stride": 1, "type": "bitstring"},
@@ -221,9 +223,7 @@ def counting(plant: Plant, make_gateway: Callable[..., Gateway], scan: str) -> G
 
 
 @pytest.mark.long
-def test_of_20_000_values_as_fast_as_they_come_none_is_lost(
-    plant: Plant, make_gateway: Callable[..., Gateway]
-) -> None:
+def test_none_of_20_000_rapid_values_is_lost(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     require("c104")
     gateway = counting(plant, make_gateway, "continuous")
     gateway.start()
@@ -234,17 +234,17 @@ def test_of_20_000_values_as_fast_as_they_come_none_is_lost(
         plant.is_frozen = True
         last = plant.counts[1]
         until(lambda: last in counts_of(client)[-10:], "the last one", within_s=60)
-        found = counts_of(client)
-        assert found == list(range(found[0], last + 1)), "each once, in order"
-        assert found[0] <= 2
+        counts = counts_of(client)
+        assert counts == list(range(counts[0], last + 1)), "each once, in order"
+        assert counts[0] <= 2
         others = [len(client.values(address)) for address in range(11, 17)]
-        assert sum(others) + len(found) > VALUES_MIN * 0.95  # a register that is the same twice is one event
+        assert sum(others) + len(counts) > VALUES_MIN * 0.95  # an unchanged register produces no second event
     finally:
         client.close()
 
 
 @pytest.mark.parametrize("kills", [1, pytest.param(3, marks=pytest.mark.long)])
-def test_over_sigkill_under_load_every_committed_event_arrives(
+def test_committed_events_arrive_despite_sigkill_under_load(
     kills: int, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("c104")
@@ -252,7 +252,7 @@ def test_over_sigkill_under_load_every_committed_event_arrives(
     committed: set[int] = set()
     gateway.start()
     client = ControlCentre(gateway.server_port())
-    ends: list[int] = []  # events heard up to each kill
+    ends: list[int] = []  # number of events received before each kill
     try:
         until(lambda: client.order("unmute"), "c104 is connected, and started")
         for _ in range(kills):
@@ -269,17 +269,18 @@ def test_over_sigkill_under_load_every_committed_event_arrives(
         until(lambda: client.order("unmute"), "c104 connects again, and starts")
         newest = max(committed)
         until(lambda: newest in counts_of(client), "the last committed one", within_s=60)
-        found = counts_of(client)
-        assert committed <= set(found)
-        for end, next_end in itertools.pairwise([*ends, len(found)]):
-            known = sorted(committed.intersection(found[:end]))  # what was told and not on disk yet is gone
-            again = sorted({count for count in found[end:next_end] if count in found[:end]})
-            assert again == known[len(known) - len(again) :], "only the last ones before a kill"
+        counts = counts_of(client)
+        assert committed <= set(counts)
+        for end, next_end in itertools.pairwise([*ends, len(counts)]):
+            # events that were sent but not yet on disk are lost
+            confirmed = sorted(committed.intersection(counts[:end]))
+            resent = sorted({count for count in counts[end:next_end] if count in counts[:end]})
+            assert resent == confirmed[len(confirmed) - len(resent) :], "only the last ones before a kill"
     finally:
         client.close()
 
 
 def until_more(client: ControlCentre, count: int) -> None:
-    """Wait for so many more events that it did not know."""
+    """Wait until the client has received `count` new events."""
     end = max(counts_of(client), default=0) + count
     until(lambda: max(counts_of(client), default=0) >= end, "events", within_s=30)

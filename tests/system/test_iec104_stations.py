@@ -1,4 +1,4 @@
-"""The gateway in front of a station that keeps its events until they are acknowledged, killed repeatedly."""
+"""A repeatedly killed gateway reads a station that buffers its events until they are acknowledged."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ EVENTS = 1500
 
 
 class Connection(asyncio.Protocol):
-    """One client of the station. c104 keeps no events of a client that is gone, so this one is ours."""
+    """A client connection of the station. c104 cannot be used because it drops events for disconnected
+    clients.
+    """
 
     def __init__(self, station: Station) -> None:
         self._station = station
@@ -45,7 +47,9 @@ class Connection(asyncio.Protocol):
                 self._going = list(self._station.kept)
             elif isinstance(event, Confirmed):
                 confirmed = {token for token in event.tokens if isinstance(token, int)}
-                self._station.kept = [one for one in self._station.kept if one not in confirmed]
+                self._station.kept = [
+                    event_number for event_number in self._station.kept if event_number not in confirmed
+                ]
             elif isinstance(event, Received) and event.asdu.cause == Cause.ACTIVATION:
                 self._session.send(confirmation(event.asdu), token=None)
                 end = confirmation(event.asdu, cause=Cause.ACTIVATION_TERMINATION)
@@ -58,7 +62,7 @@ class Connection(asyncio.Protocol):
 
 
 class Station:
-    """What was not acknowledged yet, in order."""
+    """A station that keeps its unacknowledged events in order."""
 
     def __init__(self) -> None:
         self.kept = list(range(1, EVENTS + 1))
@@ -71,7 +75,7 @@ class Station:
 
 
 def events(state: Path) -> list[int]:
-    """On disk, in order."""
+    """Return the journalled events in order."""
     filesystem = RealFileSystem()
     return [
         value
@@ -84,7 +88,7 @@ def events(state: Path) -> list[int]:
 
 
 @pytest.mark.long
-def test_what_a_station_was_acknowledged_outlives_a_kill(
+def test_acknowledged_events_survive_a_kill(
     make_gateway: Callable[..., Gateway], background: Background
 ) -> None:
     station = Station()
@@ -105,13 +109,14 @@ def test_what_a_station_was_acknowledged_outlives_a_kill(
     for number in range(KILLS):
         gateway.start()
         left = EVENTS - EVENTS * (number + 1) // (KILLS + 1)
-        until(lambda: len(station.kept) <= left, "some events were acknowledged")  # noqa: B023 - called at once
+        # called at once
+        until(lambda: len(station.kept) <= left, "some events were acknowledged")  # noqa: B023
         gateway.kill()
         acknowledged = station.kept[0] - 1
         assert set(range(1, acknowledged + 1)) <= set(events(gateway.state))
     gateway.start()
     until(lambda: not station.kept, "every event was acknowledged")
     gateway.stop()
-    found = events(gateway.state)
-    assert list(dict.fromkeys(found)) == list(range(1, EVENTS + 1))
-    assert len(found) - EVENTS <= KILLS * 12  # twice at most what was not acknowledged: k of each connection
+    stored = events(gateway.state)
+    assert list(dict.fromkeys(stored)) == list(range(1, EVENTS + 1))
+    assert len(stored) - EVENTS <= KILLS * 12  # only unacknowledged events repeat: at most k per connection

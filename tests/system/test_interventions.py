@@ -1,4 +1,4 @@
-"""People's hands on a running gateway: what is substituted, blocked and inhibited, over kills and reloads."""
+"""Manual overrides (substitute, block, inhibit) on a running gateway, across kills and reloads."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
-SB = 0x20  # of a quality descriptor, IEC 60870-5-101 §7.2.6.3: substituted
+SB = 0x20  # "substituted" bit of the quality descriptor, IEC 60870-5-101 §7.2.6.3
 
 
 def config(plant: Plant, port: int) -> dict[str, Any]:
-    made = site(plant, port)
-    made["devices"]["hall"] = {"tags": {"twice": {"expr": "d1/sp * 2"}}}
-    for rule in made["publish"]:
+    site_config = site(plant, port)
+    site_config["devices"]["hall"] = {"tags": {"twice": {"expr": "d1/sp * 2"}}}
+    for rule in site_config["publish"]:
         rule["topic"] = "values/{device}/{tag}"
-    return made
+    return site_config
 
 
-def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
+def test_overrides_survive_a_kill_and_are_released_immediately(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -46,14 +46,15 @@ def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
         station = PahoListener(broker.port, "values/#", "plant/+/+/ack", name="station")
         gateway = make_gateway(config(plant, broker.port))
 
-        def tell(*words: str) -> str:
-            done = say(*words, "--state", str(gateway.state), "--by", "anna")
+        def run_command(*args: str) -> str:
+            done = say(*args, "--state", str(gateway.state), "--by", "anna")
             return done.stdout + done.stderr
 
         def published(tag: str, quality: str, value: object) -> None:
             station.wait_for(
-                lambda one: (
-                    one.topic == f"values/{tag}" and (one.json["q"], one.json["v"]) == (quality, value)
+                lambda message: (
+                    message.topic == f"values/{tag}"
+                    and (message.json["q"], message.json["v"]) == (quality, value)
                 ),
                 f"{tag} {quality} {value}",
             )
@@ -61,16 +62,16 @@ def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
         gateway.start()
         await_values(gateway)
         assert stat.S_IMODE((gateway.state / "control").stat().st_mode) == 0o600
-        said = tell("substitute", "d1/sp", "1500", "--why", "probe is out")
-        assert said.startswith("d1/sp substituted as 1500 by anna (")
-        assert said.endswith(": probe is out\n")
+        output = run_command("substitute", "d1/sp", "1500", "--why", "probe is out")
+        assert output.startswith("d1/sp substituted as 1500 by anna (")
+        assert output.endswith(": probe is out\n")
         published("d1/sp", "uncertain/substituted", 1500)
         published("hall/twice", "uncertain/substituted", 3000.0)
-        assert "expected a whole number" in tell("substitute", "d1/sp", "much")
-        assert "there is no tag d1/spp" in tell("block", "d1/spp")
-        assert "read-only" in tell("inhibit", "d1/count")
-        tell("inhibit", "d1/plain", "--why", "valve is open")
-        tell("block", "d1/hz", "--for", "1h")
+        assert "expected an integer" in run_command("substitute", "d1/sp", "much")
+        assert "unknown tag d1/spp" in run_command("block", "d1/spp")
+        assert "read-only" in run_command("inhibit", "d1/count")
+        run_command("inhibit", "d1/plain", "--why", "valve is open")
+        run_command("block", "d1/hz", "--for", "1h")
         published("d1/hz", "bad/blocked", None)
 
         gateway.kill()
@@ -79,8 +80,8 @@ def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
         points = gateway.points()
         assert (points["d1/sp"]["value"], points["d1/sp"]["quality"]) == (1500, "uncertain/substituted")
         assert points["d1/hz"]["quality"] == "bad/blocked"
-        held = gateway.status()["interventions"]
-        assert [(one["tag"], one["kind"]) for one in held] == [
+        overrides = gateway.status()["interventions"]
+        assert [(override["tag"], override["kind"]) for override in overrides] == [
             ("d1/sp", "substituted"),
             ("d1/plain", "inhibited"),
             ("d1/hz", "out-of-service"),
@@ -88,10 +89,10 @@ def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
         gateway.await_connected()
         before = len(plant.writes)
         station.publish("plant/d1/plain/set", {"id": "no", "v": 1})
-        answer = station.wait_for(lambda one: one.topic == "plant/d1/plain/ack", "an answer").json
-        assert answer["outcome"] == "rejected"
-        assert answer["reason"].startswith("d1/plain is inhibited by anna (")
-        assert answer["reason"].endswith(": valve is open")
+        reply = station.wait_for(lambda message: message.topic == "plant/d1/plain/ack", "an answer").json
+        assert reply["outcome"] == "rejected"
+        assert reply["reason"].startswith("d1/plain is inhibited by anna (")
+        assert reply["reason"].endswith(": valve is open")
         assert len(plant.writes) == before
         changed = config(plant, broker.port)
         changed["devices"]["d1"]["tags"]["more"] = {"at": "hr:101", "type": "int16"}
@@ -101,14 +102,14 @@ def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
         assert gateway.points()["d1/sp"]["value"] == 1500
 
         station.heard.clear()
-        assert tell("release", "d1/sp") == "d1/sp is free\n"
+        assert run_command("release", "d1/sp") == "d1/sp is free\n"
         published("d1/sp", "good", 7)
         published("hall/twice", "good", 14.0)
-        assert tell("release", "--all") == "nothing is held\n"
+        assert run_command("release", "--all") == "no manual overrides\n"
         station.publish("plant/d1/plain/set", {"id": "yes", "v": 1})
         until(lambda: (1, 101, 1) in plant.writes, "the command")
-        did = [(line["tag"], line["did"]) for line in gateway.audit("interventions")]
-        assert did == [
+        actions = [(line["tag"], line["did"]) for line in gateway.audit("interventions")]
+        assert actions == [
             ("d1/sp", "substituted"),
             ("d1/plain", "inhibited"),
             ("d1/hz", "out-of-service"),
@@ -120,17 +121,22 @@ def test_hands_on_a_running_gateway_hold_over_a_kill_and_let_go_at_once(
 
 
 def await_values_of(gateway: Gateway, tag: str) -> None:
-    """Until a tag was read."""
+    """Wait until a tag has been read."""
     until(lambda: gateway.points().get(tag, {}).get("quality") == "good", f"{tag} to be read")
 
 
 @pytest.mark.long
-def test_a_calculated_counter_goes_on_after_a_restart(
+def test_calculated_counter_continues_after_restart(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    made = config(plant, 1)
-    made["devices"]["hall"]["tags"]["n"] = {"expr": "prev + 1", "start": 100, "scan": "fast", "result": "int"}
-    gateway = make_gateway(made)
+    site_config = config(plant, 1)
+    site_config["devices"]["hall"]["tags"]["n"] = {
+        "expr": "prev + 1",
+        "start": 100,
+        "scan": "fast",
+        "result": "int",
+    }
+    gateway = make_gateway(site_config)
 
     def count() -> int:
         return gateway.points()["hall/n"]["value"] or 0
@@ -142,7 +148,7 @@ def test_a_calculated_counter_goes_on_after_a_restart(
     assert until(count, "a value") > seen
 
 
-def test_what_cannot_be_told_forbids_every_command(
+def test_corrupt_overrides_file_blocks_all_commands(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -154,35 +160,35 @@ def test_what_cannot_be_told_forbids_every_command(
         gateway.start()
         await_values(gateway)
         station.publish("plant/d1/plain/set", {"id": "no", "v": 1})
-        answer = station.wait_for(lambda one: one.topic == "plant/d1/plain/ack", "an answer").json
-        assert "is damaged: its checksum is another" in answer["reason"]
-        assert say("release", "--all", "--state", str(gateway.state)).stdout == "nothing is held\n"
+        reply = station.wait_for(lambda message: message.topic == "plant/d1/plain/ack", "an answer").json
+        assert "is corrupt: checksum mismatch" in reply["reason"]
+        assert say("release", "--all", "--state", str(gateway.state)).stdout == "no manual overrides\n"
         station.publish("plant/d1/plain/set", {"id": "yes", "v": 1})
         until(lambda: (1, 101, 1) in plant.writes, "the command")
         station.close()
 
 
 @pytest.mark.long
-def test_history_and_every_server_say_what_is_substituted(
+def test_history_and_servers_flag_substituted_values(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("c104")
     plant.setpoints[1, 100] = 7
-    made = config(plant, 1)
-    del made["uplinks"], made["publish"], made["commands"]
-    made["journal"] = {"commit": "5ms", "history": {"keep": "1d", "max": "100MB"}}
-    made["links"] |= {
+    site_config = config(plant, 1)
+    del site_config["uplinks"], site_config["publish"], site_config["commands"]
+    site_config["journal"] = {"commit": "5ms", "history": {"keep": "1d", "max": "100MB"}}
+    site_config["links"] |= {
         "hmi": {"driver": "modbus", "role": "server", "listen": "127.0.0.1:0"},
         "scada": {"driver": "iec104", "role": "server", "listen": f"127.0.0.1:{free_port()}"},
     }
     registers = {"d1/sp": {"at": "hr:0", "type": "int16", "quality": "hr:1"}}
     registers["hall/twice"] = {"at": "hr:2", "type": "float32"}
     objects = {"d1/sp": {"at": 1036, "type": "float"}, "hall/twice": {"at": 1013, "type": "float"}}
-    made["expose"] = [
+    site_config["expose"] = [
         {"link": "hmi", "unit": 1, "points": registers},
         {"link": "scada", "common_address": STATION, "points": objects},
     ]
-    gateway = make_gateway(made)
+    gateway = make_gateway(site_config)
     gateway.start()
     await_values_of(gateway, "hall/twice")
     hmi = ModbusTcpClient(LOOPBACK, port=gateway.server_port("hmi"), timeout=patience(5))
@@ -191,12 +197,12 @@ def test_history_and_every_server_say_what_is_substituted(
     until(lambda: centre.order("unmute"), "c104 is connected, and started")
 
     def on_hmi() -> tuple[object, ...]:
-        said = hmi.read_holding_registers(0, count=4, device_id=1)
-        return () if said.isError() else struct.unpack(">hHf", struct.pack(">4H", *said.registers))
+        response = hmi.read_holding_registers(0, count=4, device_id=1)
+        return () if response.isError() else struct.unpack(">hHf", struct.pack(">4H", *response.registers))
 
     def on_scada(address: int) -> tuple[float, int]:
-        told = centre.values(address)
-        return (told[-1]["actual"], told[-1]["quality"]) if told else (0, 0)
+        received = centre.values(address)
+        return (received[-1]["actual"], received[-1]["quality"]) if received else (0, 0)
 
     until(lambda: on_hmi() == (7, 0, 14), "registers")
     until(lambda: on_scada(1036) == (7, 0), "an information object")
@@ -211,5 +217,5 @@ def test_history_and_every_server_say_what_is_substituted(
     centre.close()
 
     rows = ask(gateway, tag="hall/twice")
-    said = [(row["value"], row["quality"]) for row in rows if row["kind"] == "value"]
-    assert said == [(14, "good"), (3000, "uncertain/substituted"), (14, "good")]
+    recorded = [(row["value"], row["quality"]) for row in rows if row["kind"] == "value"]
+    assert recorded == [(14, "good"), (3000, "uncertain/substituted"), (14, "good")]

@@ -1,4 +1,4 @@
-"""Starting and stopping the process: what it says, what it keeps, how fast it goes."""
+"""Starting and stopping the process: its messages, the data that it keeps, and how long it takes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.system.wire import Wire
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("number", [signal.SIGTERM, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
-def test_a_stop_under_load_drains_and_says_goodbye(
+def test_stop_under_load_drains_and_publishes_offline_status(
     number: signal.Signals,
     tmp_path: Path,
     background: Background,
@@ -46,25 +46,25 @@ def test_a_stop_under_load_drains_and_says_goodbye(
         code, took_s = gateway.stop(number)
         assert code == 0
         assert took_s < patience(1)
-        said = listener.wait_for(
-            lambda one: one.topic == STATUS and one.json["state"] == "offline", "goodbye"
+        offline = listener.wait_for(
+            lambda message: message.topic == STATUS and message.json["state"] == "offline", "goodbye"
         ).json
-        assert said["reason"] == "stopped"
+        assert offline["reason"] == "stopped"
         counts = counts_of(listener, "plant/d1")
         assert counts == list(range(1, len(counts) + 1))
         newest = listener.on("plant/d1")[-1].json
-        assert said["committed"] == [newest["e"], newest["n"]], "the goodbye tells how far to reconcile"
+        assert offline["committed"] == [newest["e"], newest["n"]], "the goodbye tells how far to reconcile"
         assert plant.counts[1] - counts[-1] <= 1, "a scan that was read is missing"
         late = PahoListener(broker.port, STATUS, name="late", clean=True)
         background.at_end.append(late.close)
-        kept = late.wait_for(lambda one: one.topic == STATUS, "the retained status")
-        assert kept.retain
-        assert kept.json["state"] == "offline"
+        retained = late.wait_for(lambda message: message.topic == STATUS, "the retained status")
+        assert retained.retain
+        assert retained.json["state"] == "offline"
 
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_kill_gives_the_will(
+def test_kill_triggers_the_last_will(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -73,18 +73,18 @@ def test_a_kill_gives_the_will(
         background.at_end.append(listener.close)
         gateway = make_gateway(site({"d1": plant}, broker.port))
         gateway.start()
-        listener.wait_for(lambda one: one.json["state"] == "online", "birth")
+        listener.wait_for(lambda message: message.json["state"] == "online", "birth")
         gateway.kill()
-        said = listener.wait_for(lambda one: one.json["state"] == "offline", "will").json
-        assert said["reason"] == "connection lost"
-        assert said["gateway"] == "gw"
+        offline = listener.wait_for(lambda message: message.json["state"] == "offline", "will").json
+        assert offline["reason"] == "connection lost"
+        assert offline["gateway"] == "gw"
 
 
 @pytest.mark.kills
-def test_a_site_without_certificates_does_not_load_what_makes_them(
+def test_cryptography_is_not_loaded_without_certificates(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """It would take a tenth of the memory."""
+    """It would account for a tenth of the memory."""
     gateway = make_gateway(site({"d1": plant}, dead_port()))
     gateway.start()
     loaded = Path(f"/proc/{gateway.running.pid}/maps").read_text()
@@ -95,7 +95,7 @@ def test_a_site_without_certificates_does_not_load_what_makes_them(
 @pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.parametrize("case", ["refused", "held", "frozen"])
-def test_a_stop_while_the_broker_does_not_answer(
+def test_stop_while_broker_is_unresponsive(
     case: str, tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -147,7 +147,7 @@ def test_a_stop_while_the_device_is_dead(
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_a_stop_at_the_very_start(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
+def test_stop_during_startup(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     gateway = make_gateway(site({"d1": plant}, dead_port()))
     gateway.launch()
     gateway.await_log("HTTP service listens")
@@ -158,7 +158,7 @@ def test_a_stop_at_the_very_start(make_gateway: Callable[..., Gateway], plant: P
 
 
 @pytest.mark.kills
-def test_it_starts_without_plant_and_broker_and_tells(
+def test_starts_without_plant_and_broker_and_reports_why(
     make_gateway: Callable[..., Gateway], background: Background
 ) -> None:
     plant = new_plant(background)
@@ -170,8 +170,8 @@ def test_it_starts_without_plant_and_broker_and_tells(
     assert point["value"] is None
     link = gateway.link("d1")
     assert link["state"] != "up"
-    assert "nothing listens there" in link["reason"]
-    until(lambda: "nothing listens there" in gateway.uplink()["reason"], "the same of the broker")
+    assert "nothing is listening on that port" in link["reason"]
+    until(lambda: "nothing is listening on that port" in gateway.uplink()["reason"], "the same of the broker")
     assert gateway.uplink()["state"] != "up"
     assert gateway.get("/healthz").code == 200
     assert b"gateway_" in gateway.get("/metrics").body
@@ -194,7 +194,7 @@ def test_unresolvable_hosts_do_not_stop_it(make_gateway: Callable[..., Gateway],
 
 
 @pytest.mark.kills
-def test_logs_are_for_people_where_standard_error_is_not_the_journal(
+def test_logs_are_human_readable_unless_stderr_is_journald(
     make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     gateway = make_gateway(site({"d1": plant}, dead_port()), env={"JOURNAL_STREAM": "8:1"})
@@ -207,25 +207,25 @@ def test_logs_are_for_people_where_standard_error_is_not_the_journal(
 
 
 def drain(datagrams: socket.socket) -> None:
-    """Read until nothing comes for its timeout, which is raised."""
+    """Read until the socket times out, which raises."""
     while True:
         datagrams.recv(4096)
 
 
 @pytest.mark.kills
-def test_systemd_hears_that_it_is_ready_alive_and_ending(
+def test_systemd_readiness_and_watchdog_notifications(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
-    """The watchdog's 1 s and SIGSTOP: what is stopped does not say that it is alive."""
+    """With a 1 s watchdog, a process suspended by SIGSTOP sends no keep-alives."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(tmp_path / "notify"))
         systemd.settimeout(patience(20))
         env = {"NOTIFY_SOCKET": str(tmp_path / "notify"), "WATCHDOG_USEC": "1000000"}
         gateway = make_gateway(site({"d1": plant}, dead_port()), env=env)
         gateway.start()
-        told = [systemd.recv(4096).decode() for _ in range(3)]
-        assert min(told) == "READY=1"
-        alive = sorted(told)[1:]
+        notifications = [systemd.recv(4096).decode() for _ in range(3)]
+        assert min(notifications) == "READY=1"
+        alive = sorted(notifications)[1:]
         assert all(message.startswith("WATCHDOG=1") for message in alive)
         assert any(
             "\nSTATUS=links " in message and "uplinks 0 of 1 up, backlog" in message for message in alive
@@ -237,13 +237,13 @@ def test_systemd_hears_that_it_is_ready_alive_and_ending(
             drain(systemd)
         process.send_signal(signal.SIGABRT)
         process.send_signal(signal.SIGCONT)
-        # Its other threads run while it looks at them: that may end the dump, and the process, early.
+        # Other threads keep running during the dump, which can crash the process early.
         assert process.wait(patience(20)) in {-signal.SIGABRT, -signal.SIGSEGV}
         assert "Fatal Python error: Aborted" in gateway.log
 
 
 @pytest.mark.kills
-def test_a_journal_that_cannot_be_opened_is_said_in_one_line(
+def test_journal_open_failure_is_reported_in_one_line(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     gateway = make_gateway(site({"d1": plant}, dead_port()))
@@ -282,11 +282,11 @@ def test_two_gateways_do_not_share_a_journal(
 
 
 @pytest.mark.kills
-def test_a_taken_http_port_is_said_in_one_line(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
-    with socket.socket() as taken:
-        taken.bind((LOOPBACK, 0))
-        taken.listen()
-        port = taken.getsockname()[1]
+def test_http_port_in_use_is_reported_in_one_line(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
+    with socket.socket() as blocker:
+        blocker.bind((LOOPBACK, 0))
+        blocker.listen()
+        port = blocker.getsockname()[1]
         gateway = make_gateway(site({"d1": plant}, dead_port(), http={"listen": f"127.0.0.1:{port}"}))
         gateway.launch()
         assert gateway.wait() == 1

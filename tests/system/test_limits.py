@@ -1,4 +1,4 @@
-"""A running gateway shows every bound there is; a log that nobody takes holds up nobody."""
+"""A running gateway exports all of its limits, and is not blocked by an unread log."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.system.waiting import LOOPBACK, READY_S, ROOT, STOP_S, until
 
 
 def site(plant: Plant, http: int = 0) -> dict[str, object]:
-    """Nobody is at the broker's port."""
+    """Return a configuration whose broker is unreachable."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -43,10 +43,13 @@ def site(plant: Plant, http: int = 0) -> dict[str, object]:
 
 
 def everything(plant: Plant) -> dict[str, object]:
-    """A link and an uplink of every kind, a cluster of one, and documents. Nobody is at the other ends."""
-    found: dict[str, Any] = dict(site(plant))
-    found["include"] = ["cluster.yaml"]
-    found["links"] |= {
+    """Return a configuration with every kind of link and uplink, a cluster and documents.
+
+    No peer is running.
+    """
+    config: dict[str, Any] = dict(site(plant))
+    config["include"] = ["cluster.yaml"]
+    config["links"] |= {
         "bay": {"driver": "iec104", "host": f"{LOOPBACK}:{free_port()}"},
         "centre": {"driver": "iec104", "role": "server", "listen": f"{LOOPBACK}:0"},
         "reservoir": {"driver": "dnp3", "host": f"{LOOPBACK}:{free_port()}"},
@@ -63,7 +66,7 @@ def everything(plant: Plant) -> dict[str, object]:
         "mixer": {"driver": "s7", "host": f"{LOOPBACK}:{free_port()}"},
         "board": {"driver": "rtos", "host": f"{LOOPBACK}:{free_port()}"},
     }
-    found["devices"] |= {
+    config["devices"] |= {
         "bay-1": {"link": "bay", "common_address": 1, "tags": {"open": {"at": 101, "type": "single"}}},
         "reservoir-1": {"link": "reservoir", "remote": 21, "tags": {"level": {"at": "ai:0"}}},
         "engine": {
@@ -78,12 +81,12 @@ def everything(plant: Plant) -> dict[str, object]:
             "tags": {"sp": {"at": "nsu=urn:press;s=Sp", "type": "float", "write": {"max": 90}}},
         },
     }
-    found["expose"] += [
+    config["expose"] += [
         {"link": "centre", "common_address": 1, "points": {"d1/count": {"at": 1, "type": "counter"}}},
         {"link": "scada", "points": {"d1/count": {"at": "ctr:0"}}},
         {"link": "mes", "points": {"d1/count": {}}},
     ]
-    found["uplinks"] |= {
+    config["uplinks"] |= {
         "scada": {
             "kind": "sparkplug",
             "url": f"mqtt://{LOOPBACK}:{free_port()}",
@@ -91,28 +94,28 @@ def everything(plant: Plant) -> dict[str, object]:
             "node": "gw",
         }
     }
-    found["publish"] += [{"match": "*/*", "uplink": "scada"}]
-    found["sync"] = [{"match": "press-1/sp", "uplink": "broker", "topic": "shadow/{device}"}]
-    found["cache"] = {}
-    found["notify"] = {"to": {"pager": {"webhook": f"http://{LOOPBACK}:{free_port()}/gw"}}}
-    found["documents"] = {"destinations": {"lab": {"driver": "folder", "path": "/nowhere"}}}
-    return found
+    config["publish"] += [{"match": "*/*", "uplink": "scada"}]
+    config["sync"] = [{"match": "press-1/sp", "uplink": "broker", "topic": "shadow/{device}"}]
+    config["cache"] = {}
+    config["notify"] = {"to": {"pager": {"webhook": f"http://{LOOPBACK}:{free_port()}/gw"}}}
+    config["documents"] = {"destinations": {"lab": {"driver": "folder", "path": "/nowhere"}}}
+    return config
 
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_every_bound_is_in_the_metrics(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
+def test_every_limit_is_in_the_metrics(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     gateway = make_gateway(everything(plant))
     members = f'{{1: "{LOOPBACK}:{free_port()}", 2: "{LOOPBACK}:{free_port()}"}}'
     section = f"cluster: {{name: plant, member: 1, members: {members}}}\n"
     (gateway.config_dir / "cluster.yaml").write_text(section)
-    begin = ["cluster", "init", str(gateway.config_dir), "--state", str(gateway.state)]
+    init_args = ["cluster", "init", str(gateway.config_dir), "--state", str(gateway.state)]
     subprocess.run(
-        [sys.executable, "-m", "gateway.cli.main", *begin], cwd=ROOT, check=True, capture_output=True
+        [sys.executable, "-m", "gateway.cli.main", *init_args], cwd=ROOT, check=True, capture_output=True
     )
     gateway.start()
     until(lambda: gateway.status()["journal"]["committed_seq"], "a commit")
-    expected = {*documented(), "gateway_can_received_frames"}  # the latter of a bus that is open
+    expected = {*documented(), "gateway_can_received_frames"}  # the latter only exists for an open bus
 
     def missing() -> set[str]:
         return expected - names_in(gateway.get("/metrics").body.decode())
@@ -128,23 +131,23 @@ def test_every_bound_is_in_the_metrics(plant: Plant, make_gateway: Callable[...,
 
 
 def documented() -> set[str]:
-    """Names of all bounds in the metrics, by docs/metrics.md, which another test compares with the code."""
+    """Return the metric names of all limits in docs/metrics.md, which another test compares with the code."""
     rows = re.findall(r"(?m)^\| `(\w+)`, `…_limit_(\w+)`.*?\| (?:`…_(\w+)`)? ?\|$", DOCUMENT.read_text())
     assert len(rows) > 40
-    found = set()
+    names = set()
     for depth, unit, lost in rows:
         noun = depth.removesuffix(f"_{unit}")
-        found |= {depth, f"{noun}_limit_{unit}", *([f"{noun}_{lost}"] if lost else [])}
-    return found
+        names |= {depth, f"{noun}_limit_{unit}", *([f"{noun}_{lost}"] if lost else [])}
+    return names
 
 
 def names_in(text: str) -> set[str]:
-    """Of metrics."""
+    """Return the metric names in an exposition."""
     return {line.partition("{")[0].partition(" ")[0] for line in text.splitlines() if line[:1] != "#"}
 
 
 @pytest.mark.kills
-def test_a_log_that_nobody_takes_holds_up_nobody(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
+def test_unread_log_does_not_block_the_gateway(plant: Plant, make_gateway: Callable[..., Gateway]) -> None:
     """Standard error is a full pipe from before the first line to after the last."""
     port = free_port()
     gateway = make_gateway(site(plant, port))

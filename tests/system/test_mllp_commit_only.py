@@ -32,7 +32,8 @@ def test_a_restart_does_not_repeat_committed_messages(
     lab = background.call(server.__aenter__())
     background.at_end.append(lambda: background.call(server.__aexit__(None, None, None)))
     sent = [
-        message(number, accept="AL", application=asked) for number, asked in enumerate(["ER", "ER", "NE"])
+        message(number, accept="AL", application=ack_type)
+        for number, ack_type in enumerate(["ER", "ER", "NE"])
     ]
     gateway = make_gateway(site(port, lab.port, timeout="1h"))
     gateway.start()

@@ -37,14 +37,14 @@ def classes(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def test_hapi_is_answered_in_both_modes_and_receives_everything(
+def test_hapi_is_acknowledged_in_both_modes_and_receives_everything(
     classes: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     exchange(classes, background, make_gateway, sending=SENDERS, receiving=RECEIVERS)
 
 
 @pytest.mark.kills
-def test_hapi_loses_nothing_on_bad_lines_with_a_gateway_that_is_killed(
+def test_hapi_loses_nothing_despite_network_faults_and_kills(
     classes: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     disturb = bad_lines_and_kills(background)
@@ -85,18 +85,20 @@ def test_acknowledgement_modes_with_hapi_at_both_ends(
     with peer_program(classes, "receive", receiver, lab_port) as lab:
         gateway.start()
         until(lambda: "READY" in lab.lines, "HAPI listens")
-        with peer_program(classes, "send", "hapi", port, "M", "3", "ADT^A01^ADT_A01", f"|||{asked}") as his:
-            until(lambda: len(his.lines) == len(ids), "an answer to each message", within_s=30)
-            assert his.lines == [f"{one} {code}" for one in ids]
+        with peer_program(
+            classes, "send", "hapi", port, "M", "3", "ADT^A01^ADT_A01", f"|||{asked}"
+        ) as sender:
+            until(lambda: len(sender.lines) == len(ids), "an answer to each message", within_s=30)
+            assert sender.lines == [f"{control_id} {code}" for control_id in ids]
         until(lambda: outcomes() == (len(ids) - refused, refused), "all outcomes", within_s=30)
         until(lambda: sorted(lab.lines) == [*ids, "READY"], "each message at HAPI, once")
     assert gateway.stop()[0] == 0
 
 
-def test_hapi_gets_a_refusal_for_a_query(classes: Path, make_gateway: Callable[..., Gateway]) -> None:
+def test_hapi_query_is_rejected(classes: Path, make_gateway: Callable[..., Gateway]) -> None:
     port = free_port()
     gateway = make_gateway(site(port, free_port()))
     gateway.start()
-    with peer_program(classes, "send", "hapi", port, "Q", "1", "QBP^Q22^QBP_Q21", "|||NE|NE") as his:
-        assert until(lambda: his.lines, "the answer", within_s=30) == ["Q0 AR"]
+    with peer_program(classes, "send", "hapi", port, "Q", "1", "QBP^Q22^QBP_Q21", "|||NE|NE") as sender:
+        assert until(lambda: sender.lines, "the answer", within_s=30) == ["Q0 AR"]
     assert gateway.stop()[0] == 0

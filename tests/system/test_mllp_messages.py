@@ -1,4 +1,4 @@
-"""Messages as hospitals' systems really send them, byte for byte through the gateway and in Wireshark."""
+"""Real hospital messages pass through the gateway byte for byte and are valid in Wireshark."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ def framed(data: bytes) -> bytes:
     return b"\x0b" + data + END
 
 
-def ask(link: socket.socket, data: bytes, answers: int) -> list[bytes]:
-    """What comes back for a message."""
+def ask(link: socket.socket, data: bytes, response_count: int) -> list[bytes]:
+    """Send a message and return the responses."""
     link.sendall(framed(data))
-    found = b""
-    while found.count(END) < answers:
+    received = b""
+    while received.count(END) < response_count:
         more = link.recv(65_536)
         assert more, "the gateway closed the connection"
-        found += more
-    return [one + END for one in found.split(END)[:-1]]
+        received += more
+    return [frame + END for frame in received.split(END)[:-1]]
 
 
 def dissected(folder: Path, frames: list[bytes]) -> list[list[str]]:
-    """What Wireshark says of each: what it is, the fields in it, and what is malformed."""
+    """Return Wireshark's summary, fields and malformation flags for each frame."""
     capture = folder / "traffic.pcap"
     packets = "".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames)
     subprocess.run(
@@ -59,15 +59,15 @@ def dissected(folder: Path, frames: list[bytes]) -> list[list[str]]:
 
 
 @pytest.mark.interop
-def test_what_was_not_changed_leaves_as_it_came_and_wireshark_reads_all_that_is_sent(
+def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """All shared messages, where they are, and some that are refused."""
+    """Uses all shared messages, if available, and some that are rejected."""
     messages = [message(1), message(2).replace(b"\r", b"\n"), b"\xef\xbb\xbf" + message(3), message(4)[:-1]]
     messages.append(message(7, kind="ADT^A40^ADT_A39") + b"MRG|815\r")  # merges are passed on
     messages += [(FOLDER / row["file"]).read_bytes() for row in listed()]
     self_merge = message(6, kind="ADT^A40") + b"PID|||815\rMRG|815\r"
-    refused = [
+    rejected = [
         (b"hello", b"AR"),
         (message(5).replace(b"ORM^O01", b""), b"AR"),
         (message(5).replace(b"ORM^O01", b"").replace(b"|2.5\r", b"|2.5|||AL|NE\r"), b"CR"),
@@ -85,17 +85,17 @@ def test_what_was_not_changed_leaves_as_it_came_and_wireshark_reads_all_that_is_
     gateway = make_gateway(site(port, lab.port))
     gateway.start()
     until(lambda: gateway.log.count("listening"), "the source")
-    answers: list[bytes] = []
-    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as his:
-        for one in messages:
-            codes = codes_for(read_header(one), ACCEPTED)
-            found = ask(his, one, len(codes))
-            assert [answer.split(b"\rMSA|")[1][:2].decode() for answer in found] == list(codes)
-            answers += found
-        for one, code in refused:
-            (answer,) = ask(his, one, 1)
-            assert b"\rMSA|" + code in answer
-            answers.append(answer)
+    responses: list[bytes] = []
+    with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as sender:
+        for raw in messages:
+            codes = codes_for(read_header(raw), ACCEPTED)
+            acks = ask(sender, raw, len(codes))
+            assert [response.split(b"\rMSA|")[1][:2].decode() for response in acks] == list(codes)
+            responses += acks
+        for raw, code in rejected:
+            (response,) = ask(sender, raw, 1)
+            assert b"\rMSA|" + code in response
+            responses.append(response)
     until(lambda: len(lab.messages) == len(messages), "all messages at the laboratory")
     assert lab.messages == messages
     replay = ["journal", "replay", "lab", "--where", "MSH-10=C4", "--state", str(gateway.state)]
@@ -103,15 +103,16 @@ def test_what_was_not_changed_leaves_as_it_came_and_wireshark_reads_all_that_is_
     until(lambda: lab.messages[len(messages) :] == [message(4)[:-1]], "the message again")
     assert gateway.stop()[0] == 0
 
-    made = KIND.write(["MSH-9.1", "MSH-9.2", "PID-3", "PID-5.1", "PID-5.2", "OBX-5"])(
+    generated = KIND.write(["MSH-9.1", "MSH-9.2", "PID-3", "PID-5.1", "PID-5.2", "OBX-5"])(
         ["ORU", "R01", "42", "Doe|x", "Jane", "1.50"]
     )
-    sent = [*answers, *map(framed, lab.messages), framed(made)]
-    shown = dissected(tmp_path, sent)
-    assert len(shown) == len(sent)
-    for one, (event, _fields, *malformed) in zip(sent, shown, strict=True):
-        header = read_header(one[1:])
-        said = f"{header.type} ({header.trigger})" if header.trigger else header.type
-        assert event.strip() == (said if one.startswith(b"\x0bMSH") else ""), one[:100]  # else it has a mark
-        assert malformed == [""] * 3, one[:100]
-    assert {r"Doe\F\x^Jane", "1.50"} <= set(shown[-1][1].split(","))
+    sent = [*responses, *map(framed, lab.messages), framed(generated)]
+    dissection = dissected(tmp_path, sent)
+    assert len(dissection) == len(sent)
+    for raw, (event, _fields, *malformed) in zip(sent, dissection, strict=True):
+        header = read_header(raw[1:])
+        summary = f"{header.type} ({header.trigger})" if header.trigger else header.type
+        # otherwise it starts with a byte order mark
+        assert event.strip() == (summary if raw.startswith(b"\x0bMSH") else ""), raw[:100]
+        assert malformed == [""] * 3, raw[:100]
+    assert {r"Doe\F\x^Jane", "1.50"} <= set(dissection[-1][1].split(","))

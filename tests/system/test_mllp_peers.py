@@ -1,4 +1,4 @@
-"""HL7 senders and receivers that nobody here wrote, all at once, with the gateway between them."""
+"""Third-party HL7 senders and receivers exchange messages concurrently through the gateway."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.system.waiting import Background
 
 
 @pytest.mark.interop
-def test_every_sender_is_answered_and_every_receiver_has_everything_in_order(
+def test_all_messages_are_acknowledged_and_arrive_in_order(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     exchange(tmp_path, background, make_gateway)
@@ -22,7 +22,7 @@ def test_every_sender_is_answered_and_every_receiver_has_everything_in_order(
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_nothing_acknowledged_is_lost_on_lines_that_cut_delay_and_swallow(
+def test_no_acknowledged_message_is_lost_despite_network_faults(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     exchange(tmp_path, background, make_gateway, bad_lines_and_kills(background))

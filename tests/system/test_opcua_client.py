@@ -1,4 +1,6 @@
-"""The gateway is killed while it reads node-opcua's server: what the server recorded is not lost."""
+"""The gateway is killed while it reads a node-opcua server, and recovers the missed values
+from its history.
+"""
 
 from __future__ import annotations
 
@@ -42,9 +44,7 @@ def site(port: int) -> dict[str, Any]:
 
 
 @pytest.mark.long
-def test_a_new_start_goes_on_where_the_journal_ends(
-    tmp_path: Path, make_gateway: Callable[..., Gateway]
-) -> None:
+def test_restart_resumes_where_the_journal_ends(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
     require("asyncua")
 
     def steps(port: int) -> Path:
@@ -73,7 +73,7 @@ def test_a_new_start_goes_on_where_the_journal_ends(
 
 
 def ramp_in(state: Path) -> list[tuple[float, Cause]]:
-    """What the journal has, in the order in which it came."""
+    """Return the journalled ramp values in order of arrival."""
     return [
         (float(value), record.batch.cause)
         for record in dump_journal(state)
@@ -83,10 +83,10 @@ def ramp_in(state: Path) -> list[tuple[float, Cause]]:
 
 
 @pytest.mark.long
-def test_a_long_outage_is_read_to_its_end_although_the_gateway_is_killed_meanwhile(
+def test_history_backfill_completes_despite_a_kill(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """Over a slow network live values go past a history that takes long."""
+    """On a slow network, live values overtake a long history read."""
     require("asyncua")
 
     def ramp(gateway: Gateway) -> float:
@@ -124,7 +124,7 @@ def test_a_long_outage_is_read_to_its_end_although_the_gateway_is_killed_meanwhi
 
 
 def record_more(file: Path, count: int) -> float:
-    """As if the server had gone on without a network, a value each millisecond. The last one."""
+    """Append one value per millisecond, as if the server had run offline, and return the last value."""
     time_ms, value = json.loads(file.read_text().splitlines()[-1])
     time.sleep(max(0.0, (time_ms + count) / 1000 - time.time()))
     with file.open("a") as more:

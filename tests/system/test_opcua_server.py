@@ -1,4 +1,4 @@
-"""The gateway as an OPC UA server with a plant behind it: asyncua reads, writes, and asks what happened."""
+"""The gateway as an OPC UA server for a plant: asyncua reads, writes and queries event history."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ def site(plant: Plant) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def ask(gateway: Gateway, questions: Callable[[Any], Any]) -> Any:
-    """What a client of asyncua finds out: `await questions(client)`."""
+def ask(gateway: Gateway, action: Callable[[Any], Any]) -> Any:
+    """Connect an asyncua client and return the result of awaiting the given function with it."""
     from asyncua import Client
 
     logging.getLogger("asyncua").setLevel(logging.ERROR)
@@ -65,22 +65,22 @@ def ask(gateway: Gateway, questions: Callable[[Any], Any]) -> Any:
         async with Client(f"opc.tcp://{LOOPBACK}:{port}/", timeout=patience(4)) as client:
             server = await asyncio.to_thread(gateway.server)
             assert (server["connections"], server["connections_limit"]) == (1, 64)
-            return await questions(client)
+            return await action(client)
 
     return asyncio.run(connected())
 
 
 def happened(gateway: Gateway, node: str = SERVER) -> list[tuple[str, str, int]]:
-    """Source, text and severity of all past events."""
+    """Return the source, text and severity of all past events."""
 
     async def read(client: Any) -> list[Any]:
         return await client.get_node(node).read_event_history(datetime.now(UTC) - timedelta(hours=1))
 
-    return [(one.SourceName, one.Message.Text, one.Severity) for one in ask(gateway, read)]
+    return [(event.SourceName, event.Message.Text, event.Severity) for event in ask(gateway, read)]
 
 
 def ending_certificate(folder: Path) -> CertificateFolder:
-    """One that the server will find there, and that ends in 60 days."""
+    """Install a server certificate that expires in 60 days."""
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     certificate = make_certificate(key, "urn:edge-gateway:gw", ["localhost"], time.time_ns(), years=60 / 365)
     (folder / "own").mkdir(parents=True)
@@ -91,18 +91,22 @@ def ending_certificate(folder: Path) -> CertificateFolder:
 
 
 def state_of(gateway: Gateway, alarm: str) -> str:
-    """As people are shown it; empty while there is none."""
-    return {one["name"]: one["state"] for one in gateway.get("/v1/alarms").json["alarms"]}.get(alarm, "")
+    """Return an alarm's displayed state, or an empty string if it is not listed."""
+    return {entry["name"]: entry["state"] for entry in gateway.get("/v1/alarms").json["alarms"]}.get(
+        alarm, ""
+    )
 
 
-def test_a_client_writes_and_reads_what_happened_also_after_a_restart(
+def test_client_writes_and_reads_event_history_across_a_restart(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("asyncua")
     gateway = make_gateway(site(plant))
     certificates = ending_certificate(gateway.state / "opcua" / "mes")
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
     until(lambda: state_of(gateway, "link mes:certificate ends") == "active", "the alarm")
 
     async def write(client: Any) -> Any:
@@ -119,13 +123,18 @@ def test_a_client_writes_and_reads_what_happened_also_after_a_restart(
     until(lambda: gateway.points()["d1/level"]["quality"] != "good", "the plant is gone")
     plant.start()
     until(lambda: gateway.points()["d1/level"]["quality"] == "good", "the plant is back")
-    expected = [("d1", "d1 does not answer", 900), ("d1", "d1 answers again", 100)]
-    until(lambda: [one for one in happened(gateway) if one[0] == "d1"][-2:] == expected, "both are recorded")
+    expected = [("d1", "d1 is not responding", 900), ("d1", "d1 is responding again", 100)]
+    until(
+        lambda: [event for event in happened(gateway) if event[0] == "d1"][-2:] == expected,
+        "both are recorded",
+    )
     assert ("d1/sp", "d1/sp above 70", 500) in happened(gateway)
     gateway.stop()
-    certificates.retire()  # as `gateway opcua renew`
+    certificates.retire()  # as `gateway opcua renew` does
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
     assert expected[0] in happened(gateway, "ns=1;s=d1")
     assert state_of(gateway, "link mes:certificate ends") == "cleared"
 
@@ -137,7 +146,9 @@ def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
     require("asyncua")
     gateway = make_gateway(site(plant))
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
 
     class Events:
         def __init__(self) -> None:
@@ -153,14 +164,16 @@ def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
         subscription = await client.create_subscription(50, events)
         await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
         await client.get_node(SETPOINT).write_value(ua.Variant(80, ua.VariantType.Int64))
-        came = await within(10, events.queue.get())
-        await client.get_node(came.NodeId).call_method(
+        raised = await within(10, events.queue.get())
+        await client.get_node(raised.NodeId).call_method(
             ua.NodeId(ua.ObjectIds.AcknowledgeableConditionType_Acknowledge),
-            came.EventId,
+            raised.EventId,
             ua.LocalizedText("on my way"),
         )
         seen = await within(10, events.queue.get())
-        return [(one.SourceName, one.Severity, getattr(one, "AckedState/Id")) for one in (came, seen)]
+        return [
+            (event.SourceName, event.Severity, getattr(event, "AckedState/Id")) for event in (raised, seen)
+        ]
 
     assert ask(gateway, work) == [("d1/sp", 500, False), ("d1/sp", 500, True)]
     (alarm,) = gateway.get("/v1/alarms").json["alarms"]

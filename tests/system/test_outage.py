@@ -1,4 +1,6 @@
-"""What the broker refuses, cannot take or is not there for: bounded, counted, said, and then delivered."""
+"""Messages that the broker rejects or cannot receive are buffered within limits, counted, reported and
+delivered later.
+"""
 
 from __future__ import annotations
 
@@ -23,34 +25,38 @@ from tests.system.wire import Wire
 
 
 def rows(listener: PahoListener, topic: str) -> list[Any]:
-    """What came with values on a topic, each (epoch, seq) once."""
-    found = {(one.json["e"], one.json["n"]): one.json for one in listener.on(topic) if "q" not in one.json}
-    return list(found.values())
+    """Return the rows with values on a topic, deduplicated by (epoch, seq)."""
+    by_position = {
+        (message.json["e"], message.json["n"]): message.json
+        for message in listener.on(topic)
+        if "q" not in message.json
+    }
+    return list(by_position.values())
 
 
-def check_rows(found: list[Any], *, unit: int, plant: Plant) -> None:
-    """True and in order, each once."""
-    for said in found:
-        assert not wrong_values(f"d{unit}", said["v"], unit=unit, served=plant.counts[unit])
-    counts = [said["v"]["count"] for said in found]
+def check_rows(received: list[Any], *, unit: int, plant: Plant) -> None:
+    """Check that the rows are correct, ordered and unique."""
+    for row in received:
+        assert not wrong_values(f"d{unit}", row["v"], unit=unit, served=plant.counts[unit])
+    counts = [row["v"]["count"] for row in received]
     assert counts == sorted(set(counts)), "out of order, or twice"
 
 
-# Broker away
+# Broker outages
 
 
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("live_first", [False, True])
-def test_what_changed_last_while_the_broker_was_away_is_what_it_retains(
+def test_broker_retains_the_last_change_made_during_an_outage(
     tmp_path: Path,
     background: Background,
     plant: Plant,
     make_gateway: Callable[..., Gateway],
     live_first: bool,
 ) -> None:
-    """Other tags change all the time; this one did once, and stays."""
+    """Other tags change constantly; this one changes only once."""
     require("paho")
     with mosquitto(tmp_path) as broker:
         wire = Wire(background, broker.port)
@@ -74,16 +80,16 @@ def test_what_changed_last_while_the_broker_was_away_is_what_it_retains(
         until(lambda: gateway.uplink()["backlog"] < 5, "the backlog to go")
         late = PahoListener(broker.port, "p/sp", name="late")
         background.at_end.append(late.close)
-        assert late.wait_for(lambda one: one.retain, "what is retained").json["v"] == 2
+        assert late.wait_for(lambda message: message.retain, "what is retained").json["v"] == 2
 
 
-TEXT = 120  # registers of text beside the counting block, so that a buffer is soon full
+TEXT = 120  # text registers in addition to the counting block, to fill a buffer quickly
 
 
 def wide_site(plant: Plant, port: int, buffer: dict[str, Any]) -> dict[str, Any]:
-    """Devices with a text each, under one bounded rule."""
+    """Return a configuration with a text tag per device and one rule with a limited buffer."""
     rule = {"uplink": "broker", "topic": "plant/{device}", "report": {"on": "scan"}, "buffer": buffer}
-    journal = {"commit": "20ms", "compression": "none"}  # so that it is soon full
+    journal = {"commit": "20ms", "compression": "none"}  # to fill the buffer quickly
     config = site(plant, port, scan={"fast": "20ms"}, publish=[rule], journal=journal)
     for device in config["devices"].values():
         device["tags"]["text"] = {"at": "hr:100", "type": "string", "length": 2 * TEXT, "scan": "fast"}
@@ -128,31 +134,32 @@ def test_a_full_buffer_drops_the_oldest_and_counts_them(
         plant.setpoints[1, 800] = 7
         until(lambda: gateway.uplink()["dropped_total"] > 3000, "values dropped", within_s=40)
         status = gateway.uplink()
-        assert status["backlog_bytes"] <= 2_200_000, status  # the bound, and a step of it
+        assert status["backlog_bytes"] <= 2_200_000, status  # the limit plus one increment
         assert gateway.get("/healthz").code == 200
-        field.delay_s = 0.1  # so that the backlog has an end whatever the machine is doing
+        field.delay_s = 0.1  # slow down polling so that the backlog drains even on a busy machine
         wire.start()
         gateway.await_connected()
         seldom = PahoListener(broker.port, "seldom/#", name="seldom")
         background.at_end.append(seldom.close)
-        seldom.wait_for(lambda one: one.json["v"] == 7, "the one change of a tag, which was dropped")
+        seldom.wait_for(lambda message: message.json["v"] == 7, "the one change of a tag, which was dropped")
         plant.stop()
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         dropped = gateway.uplink()["dropped_total"]
         assert gateway.stop()[0] == 0
-        gone = 0
+        lost = 0
         for unit in plant.counts:
-            found = {said["v"]["count"]: said for said in rows(listener, f"plant/d{unit}")}  # some told again
-            check_rows(list(found.values()), unit=unit, plant=plant)
-            gone += max(found) - len(found)  # they count from 1
-        assert dropped * 0.98 <= gone <= dropped, (gone, dropped)
-        print(f"{dropped} dropped and counted, {gone} missing at the listener")
+            # some are repeated
+            received = {row["v"]["count"]: row for row in rows(listener, f"plant/d{unit}")}
+            check_rows(list(received.values()), unit=unit, plant=plant)
+            lost += max(received) - len(received)  # counts start at 1
+        assert dropped * 0.98 <= lost <= dropped, (lost, dropped)
+        print(f"{dropped} dropped and counted, {lost} missing at the listener")
 
 
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.long
-def test_a_full_buffer_that_is_thinned_covers_the_outage_and_says_what_is_missing_where(
+def test_thinned_buffer_covers_the_outage_and_reports_each_gap(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -176,26 +183,26 @@ def test_a_full_buffer_that_is_thinned_covers_the_outage_and_says_what_is_missin
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         thinned = gateway.uplink()["thinned_values_total"]
         assert gateway.stop()[0] == 0
-        told = gone = 0
+        reported = removed = 0
         for unit in plant.counts:
-            found = rows(listener, f"plant/d{unit}")
-            check_rows(found, unit=unit, plant=plant)
-            counts = [said["v"]["count"] for said in found]
-            missing = [said.get("m", {}).get("count", 0) for said in found]
+            received = rows(listener, f"plant/d{unit}")
+            check_rows(received, unit=unit, plant=plant)
+            counts = [row["v"]["count"] for row in received]
+            missing = [row.get("m", {}).get("count", 0) for row in received]
             before = 0
-            for count, said_missing in zip(counts, missing, strict=True):
-                assert said_missing == count - before - 1  # exactly there, exactly so many
+            for count, reported_missing in zip(counts, missing, strict=True):
+                assert reported_missing == count - before - 1  # the exact position and number
                 before = count
-            told += sum(sum(said.get("m", {}).values()) for said in found)
-            gone += counts[-1] - len(counts)
-        assert told == thinned
-        print(f"{gone} scans thinned out, {told} values counted at the gaps")
+            reported += sum(sum(row.get("m", {}).values()) for row in received)
+            removed += counts[-1] - len(counts)
+        assert reported == thinned
+        print(f"{removed} scans thinned out, {reported} values counted at the gaps")
 
 
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_rule_that_spills_writes_only_what_the_broker_does_not_acknowledge(
+def test_spill_rule_writes_only_unacknowledged_messages_to_disk(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -216,7 +223,7 @@ def test_a_rule_that_spills_writes_only_what_the_broker_does_not_acknowledge(
             return gateway.metric("gateway_spool_held_spilled_records_total")
 
         def is_disk_at_rest() -> bool:
-            """Over forty values, however slow the machine was before."""
+            """Return whether nothing is spilled during the next forty values."""
             before, seen = spilled(), len(listener.on("plant/d1"))
             until(lambda: len(listener.on("plant/d1")) > seen + 40, "values")
             return spilled() == before
@@ -225,39 +232,39 @@ def test_a_rule_that_spills_writes_only_what_the_broker_does_not_acknowledge(
         before = spilled()
         wire.stop()
         until(lambda: spilled() > before + 20, "values on disk")
-        heard = len(listener.on("plant/d1"))
+        received_count = len(listener.on("plant/d1"))
         assert gateway.status()["journal"]["spilled_records_total"] > 20
-        gateway.kill()  # what is on disk survives it, what was in memory does not
+        gateway.kill()  # spilled records survive, those in memory do not
         wire.start()
         gateway.start()
         gateway.await_connected()
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go")
         wire.stop()
         until(lambda: gateway.uplink()["backlog"] > 5, "a backlog in memory")
-        assert gateway.stop()[0] == 0  # SIGTERM: nothing of it is lost
+        assert gateway.stop()[0] == 0  # SIGTERM loses nothing
         wire.start()
         gateway.start()
         gateway.await_connected()
         plant.stop()
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go")
         assert gateway.stop()[0] == 0
-        found = rows(listener, "plant/d1")
-        check_rows(found, unit=1, plant=plant)
-        epochs = sorted({one["e"] for one in found})
-        for epoch in epochs[1:]:  # ended in order, so nothing is missing of them
-            numbers = sorted(one["n"] for one in found if one["e"] == epoch)
+        received = rows(listener, "plant/d1")
+        check_rows(received, unit=1, plant=plant)
+        epochs = sorted({row["e"] for row in received})
+        for epoch in epochs[1:]:  # these runs ended cleanly, so nothing is missing
+            numbers = sorted(row["n"] for row in received if row["e"] == epoch)
             assert numbers == list(range(numbers[0], numbers[0] + len(numbers)))
         assert len(epochs) >= 2
-        first = {one["n"] for one in found if one["e"] == epochs[0]}
+        first = {row["n"] for row in received if row["e"] == epochs[0]}
         assert (
-            len(first) > heard + 10
-        )  # some of the twenty may have been heard though nobody acknowledged them
+            len(first) > received_count + 10
+        )  # some of the twenty may have been received without being acknowledged
 
 
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_full_buffer_that_blocks_pauses_reading_and_goes_on_by_itself(
+def test_full_blocking_buffer_pauses_reading_and_resumes_automatically(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -272,38 +279,40 @@ def test_a_full_buffer_that_blocks_pauses_reading_and_goes_on_by_itself(
         gateway.await_connected()
         wire.stop()
         until(lambda: gateway.get("/healthz").code == 503, "reading to pause", within_s=40)
-        assert "a buffer is at its bound, reading pauses" in gateway.get("/healthz").json["reasons"][0]
-        gateway.await_log("reading pauses, nothing is lost")
+        assert (
+            "a buffer has reached its limit, reading is paused" in gateway.get("/healthz").json["reasons"][0]
+        )
+        gateway.await_log("reading paused without data loss")
         until(lambda: not plant_reads(plant, gateway), "the plant to be left alone")
         wire.start()
         until(lambda: gateway.get("/healthz").code == 200, "reading to go on")
-        gateway.await_log("reading goes on, there is room again")
+        gateway.await_log("reading resumed: space is available again")
         until(lambda: plant_reads(plant, gateway), "the plant to be read again")
         plant.stop()
         until(lambda: gateway.uplink()["backlog"] == 0, "the backlog to go", within_s=30)
         assert gateway.uplink()["dropped_total"] == 0
         assert gateway.stop()[0] == 0
         for unit in plant.counts:
-            found = rows(listener, f"plant/d{unit}")
-            check_rows(found, unit=unit, plant=plant)
-            counts = [said["v"]["count"] for said in found]
+            received = rows(listener, f"plant/d{unit}")
+            check_rows(received, unit=unit, plant=plant)
+            counts = [row["v"]["count"] for row in received]
             assert counts == list(range(1, len(counts) + 1)), "a scan that was read is missing"
 
 
 def plant_reads(plant: Plant, gateway: Gateway) -> int:
-    """How many scans the plant serves while the gateway answers three requests."""
+    """Return the number of scans served while the gateway handles three requests."""
     before = sum(plant.counts.values())
     for _ in range(3):
         gateway.status()
     return sum(plant.counts.values()) - before
 
 
-# What the broker does not take
+# Rejected messages
 
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_refused_topic_is_set_aside_and_the_rest_flows(
+def test_rejected_topic_is_quarantined_and_other_topics_flow(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -322,7 +331,7 @@ def test_a_refused_topic_is_set_aside_and_the_rest_flows(
         assert not listener.on("plant/d1")
         check_rows(rows(listener, "plant/d2"), unit=2, plant=plant)
         assert gateway.stop()[0] == 0
-        assert gateway.log.count("messages of a topic are refused") == 1
+        assert gateway.log.count("messages on a topic were rejected") == 1
         assert "not authorized" in gateway.log.lower()
 
 
@@ -330,13 +339,13 @@ def test_a_refused_topic_is_set_aside_and_the_rest_flows(
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
-def test_a_payload_above_the_brokers_maximum_is_set_aside_and_the_rest_flows(
+def test_oversized_message_is_quarantined_and_others_flow(
     version: str, tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     plant = Plant(background, units=2)
     plant.start()
-    # the values of both fit into 300 bytes, the long topic of the first does not
+    # both payloads fit in 300 bytes, but the first rule's long topic does not
     rules = [
         {
             "match": "d1/*",
@@ -358,20 +367,20 @@ def test_a_payload_above_the_brokers_maximum_is_set_aside_and_the_rest_flows(
             until(lambda: len(rows(listener, "plant/d2")) > 20, "values of the other device")
             until(lambda: gateway.uplink()["quarantined_total"] > 5, "refusals")
             assert gateway.uplink()["backlog"] < 50
-            assert gateway.log.count("messages of a topic are refused") == 1
+            assert gateway.log.count("messages on a topic were rejected") == 1
             assert "payload too large" in gateway.log
             check_rows(rows(listener, "plant/d2"), unit=2, plant=plant)
-        else:  # 3.1.1 has no word for it: the broker hangs up, and all that can be done is to say so
+        else:  # 3.1.1 has no reason code for this: the broker disconnects, which can only be reported
             until(lambda: gateway.uplink()["reconnects_total"] > 2, "the broker to hang up")
             until(lambda: gateway.uplink()["reason"], "a reason, while it is away")
         assert gateway.stop()[0] == 0
 
 
-# Who the broker lets in
+# Authentication
 
 
 def set_password(file: Path, user: str, password: str) -> None:
-    """As the broker's administrator would."""
+    """Set a password in the broker's password file."""
     program = shutil.which("mosquitto_passwd")
     if program is None:
         pytest.skip("mosquitto_passwd is not installed")
@@ -380,14 +389,14 @@ def set_password(file: Path, user: str, password: str) -> None:
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_refused_credentials_are_said_once_and_nothing_is_lost(
+def test_rejected_credentials_are_logged_once_and_nothing_is_lost(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
     passwords = tmp_path / "passwords"
     set_password(passwords, "gw", "old")
     with mosquitto(tmp_path) as broker:
-        listener = PahoListener(broker.port, "plant/#", version=4)  # it stays in while the rules change
+        listener = PahoListener(broker.port, "plant/#", version=4)  # stays connected while the rules change
         background.at_end.append(listener.close)
         with_password = broker.folder / "mosquitto.conf"
         text = with_password.read_text().replace(
@@ -402,28 +411,28 @@ def test_refused_credentials_are_said_once_and_nothing_is_lost(
         (gateway.config_dir / "password").write_text("new\n")
         (gateway.config_dir / "password").chmod(0o600)
         gateway.start()
-        gateway.await_log("broker refuses us")
+        gateway.await_log("broker rejected the connection")
         until(lambda: gateway.uplink()["reconnects_total"] > 8, "attempts")
         status = gateway.uplink()
         assert status["state"] != "up"
         assert "not authorized" in status["reason"].lower()
-        assert gateway.log.count("broker refuses us") == 1
+        assert gateway.log.count("broker rejected the connection") == 1
         assert gateway.log.count(" link=broker") == 1, gateway.log  # down, once
         assert until(lambda: gateway.uplink()["backlog"] > 20, "values kept")
         set_password(passwords, "gw", "new")
         os.kill(broker.pid, signal.SIGHUP)
-        gateway.await_log("broker accepts us now")
+        gateway.await_log("broker now accepts the connection")
         until(lambda: gateway.uplink()["backlog"] < 5, "the backlog to go")
         assert gateway.stop()[0] == 0
         listener.client.username_pw_set("gw", "new")
         until(lambda: len(rows(listener, "plant/d1")) >= plant.counts[1] - 1, "all values")
-        found = rows(listener, "plant/d1")
-        check_rows(found, unit=1, plant=plant)
-        assert [said["v"]["count"] for said in found] == list(range(1, len(found) + 1))
+        received = rows(listener, "plant/d1")
+        check_rows(received, unit=1, plant=plant)
+        assert [row["v"]["count"] for row in received] == list(range(1, len(received) + 1))
 
 
 def lets_in(broker: Broker) -> bool:
-    """Whether a client without a password gets in."""
+    """Return whether the broker accepts a client without a password."""
     import socket
 
     with socket.create_connection((broker.host, broker.port), timeout=patience(2)) as link:

@@ -1,4 +1,4 @@
-"""Vital signs of a monitor, as results of the patient who had it, at a receiver that nobody here wrote."""
+"""A monitor's vital signs reach a third-party receiver as results for the assigned patient."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 
 
-def patients(gateway: Gateway, *words: str) -> str:
-    done = say("patients", *words, "--state", str(gateway.state))
+def patients(gateway: Gateway, *args: str) -> str:
+    done = say("patients", *args, "--state", str(gateway.state))
     assert done.returncode == 0, done.stderr
     return done.stdout
 
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_results_are_of_the_patient_who_had_the_monitor(
+def test_results_belong_to_the_patient_assigned_to_the_monitor(
     background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     lab, port = Laboratory(background), free_port()
@@ -51,9 +51,9 @@ def test_results_are_of_the_patient_who_had_the_monitor(
     }
     gateway = make_gateway(config)
     gateway.start()
-    with sending(port) as his:
+    with sending(port) as sender:
         admission = message(1, kind="ADT^A01") + b"PV1||I|ICU^3^A\r"
-        assert b"MSA|AA|C1" in until(lambda: his.try_once(admission), "an answer")
+        assert b"MSA|AA|C1" in until(lambda: sender.try_once(admission), "an answer")
     until(lambda: NUMBER in patients(gateway), "the patient in the bed")
     assert json.loads(patients(gateway, "--json"))["device"] == "monitor-3"
     assert lab.messages == []
@@ -67,5 +67,8 @@ def test_results_are_of_the_patient_who_had_the_monitor(
     assert gateway.get("/v1/patients").code == 403
     assert gateway.stop()[0] == 0
     assert "DOE" not in gateway.logs() + str(gateway.audit("patients"))
-    assert [one["did"] for one in gateway.audit("patients") if one["did"] != "look"] == ["confirm", "release"]
+    assert [record["did"] for record in gateway.audit("patients") if record["did"] != "look"] == [
+        "confirm",
+        "release",
+    ]
     lab.stop()

@@ -1,4 +1,4 @@
-"""Patients' names and numbers, planted wherever documents have them, are in nothing that is told."""
+"""Patient names and numbers planted throughout documents appear in none of the gateway's output."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def framed(data: bytes) -> bytes:
 
 
 async def talkative_laboratory(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """A receiver that refuses everything, and says of whom each message was in every place that there is."""
+    """Reject every message, and echo patient data in every possible field."""
     while True:
         try:
             data = await reader.readuntil(b"\x1c\r")
@@ -44,16 +44,18 @@ async def talkative_laboratory(reader: asyncio.StreamReader, writer: asyncio.Str
             writer.close()
             return
         control_id = data.split(b"|")[9]
-        said = f"{FAMILY} {NUMBER}"
-        answer = (
-            f"MSH|^~\\&|{said}|{said}|||||ACK|1|P|2.5\rMSA|AE|{control_id.decode()}|{said}\r"
-            f"ERR|{said}|PID^1^{NUMBER}|204^{said} unknown|E|{said}|{said}|{said}|{said}\r"
+        patient = f"{FAMILY} {NUMBER}"
+        response = (
+            f"MSH|^~\\&|{patient}|{patient}|||||ACK|1|P|2.5\rMSA|AE|{control_id.decode()}|{patient}\r"
+            f"ERR|{patient}|PID^1^{NUMBER}|204^{patient} unknown|E|{patient}|{patient}|{patient}|{patient}\r"
         )
-        writer.write(framed(answer.encode()))
+        writer.write(framed(response.encode()))
 
 
-def site(folder: Path, plant: Plant, his: int, lab: int, scans: int) -> dict[str, Any]:
-    """Documents of several kinds, and destinations that refuse them, are away, or get what maps write."""
+def site(folder: Path, plant: Plant, his_port: int, lab: int, scans: int) -> dict[str, Any]:
+    """Return a configuration with several document types and rejecting, unavailable and mapped
+    destinations.
+    """
     for name in ("ward", "scans", "fhir", "images", "archive", "results"):
         (folder / name).mkdir()
 
@@ -78,7 +80,7 @@ def site(folder: Path, plant: Plant, his: int, lab: int, scans: int) -> dict[str
         ],
         "documents": {
             "sources": {
-                "his": {"driver": "hl7", "listen": f"127.0.0.1:{his}", "message_max": "1MB"},
+                "his": {"driver": "hl7", "listen": f"127.0.0.1:{his_port}", "message_max": "1MB"},
                 "ward": at("ward", type="hl7v2", split=True, settled="100ms"),
                 "scans": at("scans", settled="100ms"),
                 "fhir": at("fhir", type="fhir", settled="100ms"),
@@ -108,36 +110,37 @@ def site(folder: Path, plant: Plant, his: int, lab: int, scans: int) -> dict[str
 
 
 def image() -> bytes:
-    """A DICOM object without a picture."""
-    found = Dataset()
-    found.SOPClassUID, found.SOPInstanceUID, found.Modality = "1.2.840.10008.5.1.4.1.1.7", "1.2.3", "OT"
-    found.PatientName, found.PatientID, found.PatientBirthDate = f"{FAMILY}^{GIVEN}", NUMBER, BIRTH
-    found.PatientSex, found.PatientAddress = "F", STREET
-    found.file_meta = FileMetaDataset()
-    found.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
+    """Return a DICOM object without pixel data."""
+    dataset = Dataset()
+    dataset.SOPClassUID, dataset.SOPInstanceUID, dataset.Modality = "1.2.840.10008.5.1.4.1.1.7", "1.2.3", "OT"
+    dataset.PatientName, dataset.PatientID, dataset.PatientBirthDate = f"{FAMILY}^{GIVEN}", NUMBER, BIRTH
+    dataset.PatientSex, dataset.PatientAddress = "F", STREET
+    dataset.file_meta = FileMetaDataset()
+    dataset.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
     file = io.BytesIO()
-    found.save_as(file, enforce_file_format=True)
+    dataset.save_as(file, enforce_file_format=True)
     return file.getvalue()
 
 
 def plant_by_mllp(port: int) -> None:
-    """Messages that are taken, and others that are refused for all reasons that there are."""
+    """Send accepted messages, and messages that are rejected for each possible reason."""
     admission = message(1, "ADT^A01", "PV1||I|ICU^3^A\r")
     assert b"MSA|AA|C1" in exchange(port, framed(admission))
     for number, (data, code) in enumerate(
         [
             (message(2, "ORM^O01"), b"AA"),
-            (message(3, "SIU^S12"), b"AA"),  # for nobody
-            (message(4, "ORU^R01", f"OBX|1|NM|K||{FAMILY}||||||{GIVEN}\r"), b"AA"),  # no map can write it
-            (message(2, "ORM^O01", f"NTE|{STREET}\r"), b"AA"),  # another one with its control id
-            (message(5, "ADT^A40", f"MRG|{NUMBER}^^^HIS\r"), b"AE"),  # becomes itself
+            (message(3, "SIU^S12"), b"AA"),  # matches no route
+            (message(4, "ORU^R01", f"OBX|1|NM|K||{FAMILY}||||||{GIVEN}\r"), b"AA"),  # no map can translate it
+            (message(2, "ORM^O01", f"NTE|{STREET}\r"), b"AA"),  # reuses a control ID
+            (message(5, "ADT^A40", f"MRG|{NUMBER}^^^HIS\r"), b"AE"),  # merges a patient with itself
             (message(6, "ORM^O01", character_set=FAMILY), b"AE"),
             (message(7, ""), b"AR"),
-            (message(10, f"{FAMILY}^{GIVEN}"), b"AA"),  # nobody knows that type
+            (message(10, f"{FAMILY}^{GIVEN}"), b"AA"),  # unknown message type
             (PID.encode(), b"AR"),
             (f"MSH{FAMILY}{GIVEN}|{NUMBER}\r".encode(), b"AR"),
-            (message(8, "ADT^A08").replace(f"|{NUMBER}^^^HIS|".encode(), b"||"), b"AA"),  # of nobody
-            (message(9, "ORM^O01", "PID|\xfc\r").replace(b"\xc3", b""), b"AA"),  # not of its character set
+            (message(8, "ADT^A08").replace(f"|{NUMBER}^^^HIS|".encode(), b"||"), b"AA"),  # no patient ID
+            # invalid in its character set
+            (message(9, "ORM^O01", "PID|\xfc\r").replace(b"\xc3", b""), b"AA"),
         ]
     ):
         assert b"MSA|" + code in exchange(port, framed(data)), number
@@ -146,7 +149,7 @@ def plant_by_mllp(port: int) -> None:
 
 
 def plant_by_dicom(folder: Path, port: int) -> None:
-    """An object that is taken, one that is refused, and searches."""
+    """Send a DICOM object and a query that contain patient data."""
     address = f"{LOOPBACK}:{port}"
     for name, data in ("whole", image()), ("cut", image()[:-20]):
         (folder / f"{name}.dcm").write_bytes(data)
@@ -157,16 +160,16 @@ def plant_by_dicom(folder: Path, port: int) -> None:
 
 
 @pytest.mark.long
-def test_no_patient_is_in_anything_that_the_gateway_tells(
+def test_no_gateway_output_contains_patient_data(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    his, lab, scans = free_port(), free_port(), free_port()
+    his_port, lab, scans = free_port(), free_port(), free_port()
     server = background.call(asyncio.start_server(talkative_laboratory, LOOPBACK, lab, limit=2_000_000))
     background.at_end.append(server.close)
-    gateway = make_gateway(site(tmp_path, plant, his, lab, scans), options=("--log-level", "debug"))
+    gateway = make_gateway(site(tmp_path, plant, his_port, lab, scans), options=("--log-level", "debug"))
     gateway.start()
     until(lambda: gateway.log.count("listening"), "the source")
-    plant_by_mllp(his)
+    plant_by_mllp(his_port)
     name = f"{FAMILY}^{GIVEN} {BIRTH}"
     drop(tmp_path / "ward", f"{name}.hl7", message(20, "ORM^O01") + message(21, "ADT^A08"))
     drop(tmp_path / "ward", f"{name}-none.hl7", PID.encode())
@@ -185,7 +188,7 @@ def test_no_patient_is_in_anything_that_the_gateway_tells(
     printed("patients", "confirm", "monitor-3", *state)
 
     def queues() -> dict[str, Any]:
-        return {one["name"]: one for one in gateway.status()["services"]["documents"]["destinations"]}
+        return {queue["name"]: queue for queue in gateway.status()["services"]["documents"]["destinations"]}
 
     until(lambda: queues()["lab"]["refused"] > 6, "refused documents and vital signs")
     until(lambda: queues()["results"]["refused"], "a result that cannot be translated")
@@ -198,7 +201,7 @@ def test_no_patient_is_in_anything_that_the_gateway_tells(
     until(lambda: re.search(rb" delivered +archive ", trail()), "the audit of it")
     until(lambda: re.search(rb" search +ct +searched ", trail()), "the audit of a search")
 
-    said = {path: gateway.get(path).body for path in (
+    outputs = {path: gateway.get(path).body for path in (
         "/healthz", "/metrics", "/v1/status", "/v1/points", "/v1/documents", "/v1/documents/list",
         "/v1/patients", "/v1/documents/list?where=PID-5=x", "/v1/explain?tag=monitor-3/heart",
         "/v1/interventions", "/v1/history?tag=monitor-3/heart", "/v1/alarms",
@@ -207,7 +210,7 @@ def test_no_patient_is_in_anything_that_the_gateway_tells(
     host, port = gateway.http
     url = ("--url", f"http://{host}:{port}")
     config = ("--config", gateway.config_dir)
-    for words in (
+    for args in (
         ("documents", "status", *state),
         ("documents", "list", *state),
         ("documents", "list", "--json", "--limit", 10_000, *state),
@@ -227,21 +230,21 @@ def test_no_patient_is_in_anything_that_the_gateway_tells(
         ("check", gateway.config_dir),
         ("support", tmp_path / "support.zip", *config, *url),
     ):
-        said[" ".join(map(str, words[:3]))] = printed(*words)
-    said["backup"] = printed_by_process("backup", tmp_path / "backup", *config, *state)
-    said["backup --list"] = printed("backup", "--list", tmp_path / "backup")
+        outputs[" ".join(map(str, args[:3]))] = printed(*args)
+    outputs["backup"] = printed_by_process("backup", tmp_path / "backup", *config, *state)
+    outputs["backup --list"] = printed("backup", "--list", tmp_path / "backup")
     with zipfile.ZipFile(tmp_path / "support.zip") as archive:
-        said |= {f"support: {one}": archive.read(one) for one in archive.namelist()}
+        outputs |= {f"support: {member}": archive.read(member) for member in archive.namelist()}
     assert gateway.stop()[0] == 0
-    said["log"] = gateway.logs().encode()
-    said |= {str(file): file.read_bytes() for file in (gateway.state / "audit").iterdir()}
-    assert b"C4" in said["documents list --json"], "what is shown of documents"
-    assert b'"label":"OT"' in said["documents list --json"]
-    assert b"monitor-3/heart:low" in said["/v1/alarms"]
-    log = re.sub(r" +", " ", said["documents log --state"].decode())
+    outputs["log"] = gateway.logs().encode()
+    outputs |= {str(file): file.read_bytes() for file in (gateway.state / "audit").iterdir()}
+    assert b"C4" in outputs["documents list --json"], "what is shown of documents"
+    assert b'"label":"OT"' in outputs["documents list --json"]
+    assert b"monitor-3/heart:low" in outputs["/v1/alarms"]
+    log = re.sub(r" +", " ", outputs["documents log --state"].decode())
     for line in (
         r" 127\.0\.0\.1 received his \d+/\d+ ORM\^O01 C2 from WARD\n",
-        r"Z refused lab \d+/\d+ the receiver answered AE: 204 Unknown key identifier",
+        r"Z refused lab \d+/\d+ the receiver responded with AE: 204 Unknown key identifier",
         r"Z delivered archive \d+/\d+\n",
         r" \S+ search \(asked\) searched PID-3\n",
         r" \S+ replay lab ",
@@ -249,9 +252,9 @@ def test_no_patient_is_in_anything_that_the_gateway_tells(
         r" GATEWAY at 127\.0\.0\.1 search ct searched PatientName\n",
     ):
         assert re.search(line, log), f"{line}\n{log}"
-    found = {where: text for where, text in said.items() if PLANTED.search(text)}
-    assert not found, "\n".join(
-        f"{where}: …{text[max(0, one.start() - 200) : one.end() + 50]!r}"
-        for where, text in found.items()
-        for one in [*PLANTED.finditer(text)][:3]
+    leaks = {origin: text for origin, text in outputs.items() if PLANTED.search(text)}
+    assert not leaks, "\n".join(
+        f"{origin}: …{text[max(0, match.start() - 200) : match.end() + 50]!r}"
+        for origin, text in leaks.items()
+        for match in [*PLANTED.finditer(text)][:3]
     )

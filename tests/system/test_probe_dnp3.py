@@ -1,4 +1,4 @@
-"""`gateway probe dnp3` by hand, at a gateway that is an outstation: everything that opendnp3 has not."""
+"""`gateway probe dnp3` against a gateway outstation, covering the features that opendnp3 lacks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.kills
 
 
 @pytest.mark.long
-def test_a_gateway_is_asked_for_files_attributes_and_told_the_time(
+def test_probe_reads_files_and_attributes_and_sets_the_time(
     tmp_path: Path, make_gateway: Callable[..., Gateway], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     record = tmp_path / "record.dat"
@@ -27,8 +27,8 @@ def test_a_gateway_is_asked_for_files_attributes_and_told_the_time(
     start(make_gateway(site(port, record)))
     monkeypatch.setattr(SystemClock, "is_synchronised", lambda _clock: True)
 
-    def probe(*words: str) -> tuple[int, str]:
-        typed = ["probe", "dnp3", "--host", f"127.0.0.1:{port}", "--yes", *words]
+    def probe(*args: str) -> tuple[int, str]:
+        typed = ["probe", "dnp3", "--host", f"127.0.0.1:{port}", "--yes", *args]
         result = CliRunner().invoke(cli, typed)
         return result.exit_code, result.output
 
@@ -36,19 +36,19 @@ def test_a_gateway_is_asked_for_files_attributes_and_told_the_time(
     assert (code, "last.dat" in output, "5120 octets" in output) == (0, True, True), output
     code, output = probe("file", "last.dat", "--file", str(tmp_path / "copy"))
     assert (code, (tmp_path / "copy").read_bytes()) == (0, record.read_bytes()), output
-    for words, expected in (
+    for args, expected in (
         (("time",), "WRITE"), (("freeze",), "< done"), (("attributes",), "manufacturer"),
         (("read", "ctr:1"), "ctr:1"), (("events", "1", "2"), "class 2"), (("restart", "cold"), "< done"),
     ):  # fmt: skip
-        code, output = probe(*words)
+        code, output = probe(*args)
         assert (code, expected in output) == (0, True), output
-    for words in (("delete-file", "last.dat"), ("send-file", "new", "--file", str(record)), ("file", "gone"),
+    for args in (("delete-file", "last.dat"), ("send-file", "new", "--file", str(record)), ("file", "gone"),
                   ("read", "bi:0"), ("freeze", "--clear")):  # fmt: skip
-        code, output = probe(*words)
+        code, output = probe(*args)
         assert code == 1, output
 
 
-def test_a_link_of_a_configuration_is_asked(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
+def test_probe_uses_a_link_from_a_configuration(tmp_path: Path, make_gateway: Callable[..., Gateway]) -> None:
     port = free_port()
     start(make_gateway(site(port, tmp_path / "nothing")))
     (tmp_path / "gateway.yaml").write_text(
@@ -63,13 +63,13 @@ def test_a_link_of_a_configuration_is_asked(tmp_path: Path, make_gateway: Callab
 
 
 def start(gateway: Gateway) -> None:
-    """Until it can be asked."""
+    """Start the gateway and wait until the outstation listens."""
     gateway.start()
     gateway.server_port()
 
 
 def site(port: int, record: Path) -> dict[str, Any]:
-    """An outstation whose one counter nobody reads."""
+    """Return a configuration with an outstation whose only counter has no reachable source."""
     return {
         "version": 1,
         "gateway": {"name": "gw"},

@@ -1,4 +1,4 @@
-"""Refused messages and the backlog of a real gateway, over kills and with the commands."""
+"""Rejected messages and the backlog of a real gateway, across kills and through the CLI."""
 
 from __future__ import annotations
 
@@ -76,13 +76,13 @@ def test_the_backlog_and_its_age_include_earlier_runs(
         closed.bind(("127.0.0.1", 0))
         gateway = make_gateway(site(plant, closed.getsockname()[1]))
         gateway.start()
-        begun_s = time.monotonic()
+        start_s = time.monotonic()
         for _ in range(2):
-            wanted = gateway.uplink()["backlog"] + 60
-            until(lambda wanted=wanted: gateway.uplink()["backlog"] >= wanted, "a backlog")
+            target = gateway.uplink()["backlog"] + 60
+            until(lambda wanted=target: gateway.uplink()["backlog"] >= wanted, "a backlog")
             assert gateway.stop()[0] == 0
             gateway.start()
             counted = until(lambda: (status := gateway.uplink())["backlog_age_s"] and status, "the count")
-            assert counted["backlog"] >= wanted
-            assert counted["backlog_age_s"] <= time.monotonic() - begun_s + patience(10)
+            assert counted["backlog"] >= target
+            assert counted["backlog_age_s"] <= time.monotonic() - start_s + patience(10)
         assert gateway.stop()[0] == 0

@@ -1,4 +1,4 @@
-"""Reloading the process: what is restarted, and that nothing is lost by it."""
+"""A reload restarts only what changed and loses no data."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_a_reload_restarts_only_what_changed(
         background.at_end.append(listener.close)
         config = site(plants, broker.port)
         config["publish"].append({"uplink": "broker", "topic": "plant/{device}/{tag}"})
-        # one tag that never changes: said once, and again only where its link was restarted
+        # a constant tag, which is reported once and again only if its link restarts
         for device in config["devices"].values():
             device["tags"]["still"] = {"at": "hr:100", "type": "uint16", "scan": "fast"}
         gateway = make_gateway(config)
@@ -63,15 +63,15 @@ def test_a_reload_restarts_only_what_changed(
         assert "links_restarted=0 uplinks_restarted=1" in gateway.reload()
         until(lambda: len(listener.on(STATUS)) >= births + 2, "goodbye and birth")
         until(lambda: listener.on(STATUS)[-1].json["state"] == "online", "the birth to be the last word")
-        heard = len(listener.on("changed/d2"))
-        until(lambda: len(listener.on("changed/d2")) > heard + 5, "values over the new uplink")
+        received_count = len(listener.on("changed/d2"))
+        until(lambda: len(listener.on("changed/d2")) > received_count + 5, "values over the new uplink")
 
         del config["devices"]["d1"], config["links"]["d1"]
         gateway.configure(config)
         assert "links_restarted=1 uplinks_restarted=0" in gateway.reload()
         assert "d1/count" not in gateway.points()
 
-        assert "configuration is unchanged" in gateway.reload()
+        assert "configuration unchanged" in gateway.reload()
         assert gateway.stop()[0] == 0
         assert (plants["d1"].accepted, plants["d2"].accepted, third.accepted) == (2, 1, 1)
         assert len(listener.on("plant/d2/still")) == 1, "an unchanged value was reported again"
@@ -82,7 +82,7 @@ def test_a_reload_restarts_only_what_changed(
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_reload_keeps_the_backlog_also_of_what_was_on_its_way(
+def test_reload_keeps_the_backlog_and_messages_in_flight(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -94,7 +94,7 @@ def test_a_reload_keeps_the_backlog_also_of_what_was_on_its_way(
         gateway = make_gateway(config := site({"d1": plant}, wire.port))
         gateway.start()
         until(lambda: len(listener.on("plant/d1")) > 5, "values")
-        wire.stop()  # what goes out now reaches nobody
+        wire.stop()  # nothing is delivered from now on
         until(lambda: gateway.uplink()["backlog"] > 50, "a backlog")
         wire.hold()
         wire.target = dead_port()
@@ -107,7 +107,7 @@ def test_a_reload_keeps_the_backlog_also_of_what_was_on_its_way(
         wire.target = broker.port
         wire.release()
         gateway.await_connected()
-        silent = wire_swallows(wire, gateway)
+        in_flight = wire_swallows(wire, gateway)
         config["uplinks"]["broker"]["keep_alive"] = "34s"
         gateway.configure(config)
         assert "uplinks_restarted=1" in gateway.reload()
@@ -118,13 +118,13 @@ def test_a_reload_keeps_the_backlog_also_of_what_was_on_its_way(
         assert gateway.stop()[0] == 0
         counts = counts_of(listener, "plant/d1")
         assert counts == list(range(1, len(counts) + 1)), "values are missing"
-        assert silent > 8
+        assert in_flight > 8
 
 
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_topic_that_changes_leaves_nothing_behind(
+def test_topic_change_loses_no_values(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -152,7 +152,7 @@ def test_a_topic_that_changes_leaves_nothing_behind(
 
 
 def wire_swallows(wire: Wire, gateway: Gateway) -> int:
-    """From now on nothing gets through either way; returns once much is on its way, and how much."""
+    """Drop all traffic, wait until many messages are in flight, and return their number."""
     wire.is_swallowing = True
     return until(
         lambda: gateway.uplink()["in_flight"] if gateway.uplink()["in_flight"] > 8 else 0, "messages"
@@ -160,32 +160,32 @@ def wire_swallows(wire: Wire, gateway: Gateway) -> int:
 
 
 @pytest.mark.kills
-def test_a_wrong_configuration_is_refused_whole_and_the_old_one_stays(
+def test_invalid_configuration_is_rejected_and_previous_one_stays_active(
     make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     gateway = make_gateway(config := site({"d1": plant}, dead_port()))
     gateway.start()
     until(lambda: gateway.points()["d1/count"]["quality"] == "good", "values")
-    wrong = json.loads(json.dumps(config))
-    wrong["devices"]["d1"]["tags"]["count"]["scan"] = "nosuch"
-    wrong["devices"]["d1"]["tags"]["r2"]["at"] = "hr:70000"
-    wrong["uplinks"]["broker"]["ca"] = "missing.pem"
-    gateway.configure(wrong)
+    invalid = json.loads(json.dumps(config))
+    invalid["devices"]["d1"]["tags"]["count"]["scan"] = "nosuch"
+    invalid["devices"]["d1"]["tags"]["r2"]["at"] = "hr:70000"
+    invalid["uplinks"]["broker"]["ca"] = "missing.pem"
+    gateway.configure(invalid)
     gateway.reload()
     for fact in ("found no scan class 'nosuch'", "70000", "missing.pem", "expected mqtts:// for TLS"):
         gateway.await_log(fact)
-    assert gateway.log.count("the new configuration is wrong, the old one stays") == 4
+    assert gateway.log.count("new configuration rejected, the previous one stays active") == 4
     (gateway.config_dir / "gateway.yaml").write_text("version: [")
-    assert "the old one stays" in gateway.reload()
+    assert "the previous one stays active" in gateway.reload()
     (gateway.config_dir / "bad.pem").write_text("no certificate")
     tls = json.loads(json.dumps(config))
     tls["uplinks"]["broker"] |= {"url": "mqtts://127.0.0.1:1", "ca": "bad.pem"}
     gateway.configure(tls)
-    said = gateway.reload()
-    assert "the old one stays" in said
-    assert "bad.pem" in said
+    log = gateway.reload()
+    assert "the previous one stays active" in log
+    assert "bad.pem" in log
     (gateway.config_dir / "gateway.yaml").unlink()
-    assert "the old one stays" in gateway.reload()
+    assert "the previous one stays active" in gateway.reload()
     before = plant.counts[1]
     until(lambda: plant.counts[1] > before + 3, "reading to go on")
     assert plant.accepted == 1
@@ -194,7 +194,7 @@ def test_a_wrong_configuration_is_refused_whole_and_the_old_one_stays(
 
 @pytest.mark.long
 @pytest.mark.kills
-def test_a_rule_that_goes_leaves_its_backlog_and_says_so(
+def test_removed_rule_keeps_its_backlog_and_logs_it(
     make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     block = {"full": "block", "max": "1MB"}
@@ -205,17 +205,17 @@ def test_a_rule_that_goes_leaves_its_backlog_and_says_so(
     gateway = make_gateway(config)
     gateway.start()
     until(lambda: gateway.uplink()["backlog_bytes"] > 5_000, "a backlog")
-    gone = config["publish"].pop()
+    removed = config["publish"].pop()
     gateway.configure(config)
-    said = gateway.reload()
-    assert "a rule is gone, and what it has kept is not delivered yet" in gateway.log
+    log = gateway.reload()
+    assert "a removed rule still has an undelivered backlog" in gateway.log
     assert "second/{device}" in gateway.log
-    assert "rules_leaving=1" in said
+    assert "rules_leaving=1" in log
     assert gateway.stop()[0] == 0
     gateway.start()
     assert gateway.log.count("a rule that is no longer configured") == 1, gateway.log
     assert gateway.uplink()["backlog_bytes"] > 0, "the backlog of the other rule"
-    config["publish"].append(gone)
+    config["publish"].append(removed)
     gateway.configure(config)
     gateway.reload()
     assert gateway.stop()[0] == 0

@@ -26,16 +26,16 @@ def test_the_exit_status_is_the_result_of_the_reload(tmp_path):
     gateway.start()
     try:
         gateway.configure(CONFIG | {"pumps": {}})
-        refused = reload(gateway.state)
-        assert refused.returncode == 78
-        assert "found unknown section 'pumps'" in refused.stderr
+        rejected = reload(gateway.state)
+        assert rejected.returncode == 78
+        assert "found unknown section 'pumps'" in rejected.stderr
 
         gateway.configure(CONFIG | {"scan": {"fast": "1s"}})
         assert reload(gateway.state).returncode == 0
-        assert "configuration is taken over" in gateway.log
+        assert "configuration applied" in gateway.log
 
         without_socket = reload(tmp_path)
         assert (without_socket.returncode, "sent SIGHUP" in without_socket.stdout) == (0, True)
-        until(lambda: "configuration is unchanged" in gateway.log, "the reload by SIGHUP")
+        until(lambda: "configuration unchanged" in gateway.log, "the reload by SIGHUP")
     finally:
         gateway.kill()

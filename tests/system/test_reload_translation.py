@@ -1,6 +1,7 @@
-"""A translation corrected while values flow: no value and no link is lost, and what waits is corrected.
+"""Correcting a translation under load loses no value, restarts no link, and also corrects the backlog.
 
-What runs at send reaches the backlog (topics, fields, formats, texts); what ran before it was recorded stays.
+Settings applied at send time (topics, fields, formats, texts) affect the backlog; those applied before
+journalling do not.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from tests.system.wire import Wire
 
 FIELDS = {"v": "value", "q": "quality", "e": "epoch", "n": "seq", "h": "historical"}
 DEVICES = 8
-AT_LEAST = 60  # values that wait behind a broker that is away
+AT_LEAST = 60  # values to accumulate during a broker outage
 
 
 @pytest.fixture
 def rig(tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]) -> Any:
-    """A gateway under load between a plant whose every value can be counted and a real broker."""
+    """A gateway under load between a counting plant and a real broker."""
     require("paho")
     with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "#")
@@ -44,32 +45,32 @@ def rig(tmp_path: Path, background: Background, plant: Plant, make_gateway: Call
 
 
 def configure(gateway: Gateway, config: dict[str, Any]) -> None:
-    """Write it; the keys of `enum` are numbers, which JSON cannot have."""
+    """Write the configuration, with numeric `enum` keys, which JSON does not allow."""
     (gateway.config_dir / "gateway.yaml").write_text(json.dumps(config).replace('{"1":', "{1:"))
 
 
 def away(gateway: Gateway, wire: Wire) -> None:
-    """The broker is not there, and much waits for it."""
+    """Disconnect the broker and wait for a backlog."""
     wire.stop()
     before = gateway.uplink()["backlog"]
     until(lambda: gateway.uplink()["backlog"] > before + AT_LEAST, "a backlog")
 
 
 def back(gateway: Gateway, wire: Wire) -> None:
-    """It is there again, and has everything."""
+    """Reconnect the broker and wait for the backlog to drain."""
     wire.start()
     gateway.await_connected()
     until(lambda: gateway.uplink()["backlog"] < 10, "the backlog to go")
 
 
 def late(listener: PahoListener, topic: str) -> list[Heard]:
-    """What was delivered out of the journal."""
-    return [one for one in listener.on(topic) if one.json.get("h")]
+    """Return the messages that were delivered from the backlog."""
+    return [message for message in listener.on(topic) if message.json.get("h")]
 
 
 @pytest.mark.interop
 @pytest.mark.kills
-def test_corrections_at_send_reach_what_waits_and_every_value_arrives_once(rig: Any, plant: Plant) -> None:
+def test_send_time_corrections_apply_to_backlog_and_values_arrive_once(rig: Any, plant: Plant) -> None:
     config, gateway, wire, listener = rig
     config["publish"] = [
         {"uplink": "broker", "topic": "rows/{device}", "match": "*/*", "report": {"on": "scan"},
@@ -82,26 +83,26 @@ def test_corrections_at_send_reach_what_waits_and_every_value_arrives_once(rig: 
     until(lambda: len(listener.on("rows/d1")) > 20, "values")
 
     away(gateway, wire)
-    before, modes = (late(listener, topic) for topic in ("rows/d1", "modes/d1/mode"))  # of the start
+    before, modes = (late(listener, topic) for topic in ("rows/d1", "modes/d1/mode"))  # from startup
     config["publish"][0]["topic"] = "corrected/{device}"
     config["publish"][0]["fields"] = {**FIELDS, "site": "gateway"}
     config["devices"]["d1"]["tags"]["mode"]["enum"] = {1: "auto"}
     configure(gateway, config)
-    said = gateway.reload()
-    assert "links_restarted=0 uplinks_restarted=0" in said
-    assert "a rule is gone" not in gateway.log
+    log = gateway.reload()
+    assert "links_restarted=0 uplinks_restarted=0" in log
+    assert "a removed rule still has" not in gateway.log
     until(lambda: gateway.uplink()["backlog"] > 2 * AT_LEAST, "more on top")
     back(gateway, wire)
     assert gateway.stop()[0] == 0
 
     waited = late(listener, "corrected/d1")
-    assert len(waited) > AT_LEAST // 3  # the two rules wait together
-    assert {one.json["site"] for one in waited} == {"gw"}
+    assert len(waited) > AT_LEAST // 3  # the backlog is shared by two rules
+    assert {message.json["site"] for message in waited} == {"gw"}
     assert late(listener, "rows/d1") == before, "what waited came on the old topic"
     counts = counts_of(listener, "rows/d1", "corrected/d1")
     assert counts == list(range(1, len(counts) + 1)), "a value is missing, came twice or out of order"
     assert plant.accepted == 1, "the link was opened again"
-    texts = [one.json["text"] for one in late(listener, "modes/d1/mode")[len(modes) :]]
+    texts = [message.json["text"] for message in late(listener, "modes/d1/mode")[len(modes) :]]
     assert {*texts} == {"auto"}, "the backlog has the old text"
 
 
@@ -124,23 +125,24 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
             for unit in range(1, DEVICES + 1)
         }
         gateway = make_gateway(config)
-        for turn in range(10):
+        for iteration in range(10):
             config["publish"][0] |= {
-                "topic": f"t{turn % 2}/{{device}}",
-                "fields": {**FIELDS, f"x{turn}": "site"},
+                "topic": f"t{iteration % 2}/{{device}}",
+                "fields": {**FIELDS, f"x{iteration}": "site"},
             }
-            config["devices"]["d1"]["tags"]["r2"]["enum"] = {1: f"text {turn}"}
+            config["devices"]["d1"]["tags"]["r2"]["enum"] = {1: f"text {iteration}"}
             configure(gateway, config)
-            if turn:
+            if iteration:
                 assert "links_restarted=0 uplinks_restarted=0" in gateway.reload()
             else:
                 gateway.start()
-            heard = len(listener.heard)
-            until(lambda heard=heard: len(listener.heard) > heard + 20 * DEVICES, "values after it")  # type: ignore[misc]  # a default is bound now
+            received_count = len(listener.heard)
+            # a default is bound now
+            until(lambda heard=received_count: len(listener.heard) > heard + 20 * DEVICES, "values after it")  # type: ignore[misc]
         assert gateway.stop()[0] == 0
         assert plant.accepted == 1
         for unit, served in plant.counts.items():
-            rows = [one.json for turn in "01" for one in listener.on(f"t{turn}/d{unit}")]
+            rows = [message.json for iteration in "01" for message in listener.on(f"t{iteration}/d{unit}")]
             counts = sorted(row["v"]["count"] for row in rows)
             assert counts == list(range(1, len(counts) + 1)), f"d{unit}: a value is missing or came twice"
             assert served - len(counts) <= 1, "the last one may have been on its way"
@@ -149,7 +151,7 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_topic_that_is_changed_back_while_values_wait_holds_nobody_up(rig: Any) -> None:
+def test_reverting_a_topic_with_a_backlog_does_not_block_delivery(rig: Any) -> None:
     config, gateway, wire, listener = rig
     config["publish"][0]["fields"] = FIELDS
     configure(gateway, config)
@@ -170,7 +172,7 @@ def test_a_topic_that_is_changed_back_while_values_wait_holds_nobody_up(rig: Any
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_what_ran_before_the_journal_stays_as_it_was_recorded(rig: Any) -> None:
+def test_changed_expression_does_not_alter_journalled_values(rig: Any) -> None:
     config, gateway, wire, listener = rig
     config["publish"][0]["fields"] = FIELDS
     config["devices"]["d1"]["tags"]["twice"] = {
@@ -189,13 +191,13 @@ def test_what_ran_before_the_journal_stays_as_it_was_recorded(rig: Any) -> None:
     back(gateway, wire)
     assert gateway.stop()[0] == 0
     rows = {
-        (one.json["e"], one.json["n"]): one.json["v"]
-        for one in listener.on("plant/d1")
-        if "q" not in one.json
+        (message.json["e"], message.json["n"]): message.json["v"]
+        for message in listener.on("plant/d1")
+        if "q" not in message.json
     }
-    shown = [row["twice"] for _, row in sorted(rows.items())]
-    assert shown == sorted(shown), "an expression of today changed a value of yesterday, or the other way"
-    assert (shown.count(2) > recorded, shown.count(3) > AT_LEAST) == (True, True)
+    values = [row["twice"] for _, row in sorted(rows.items())]
+    assert values == sorted(values), "an expression of today changed a value of yesterday, or the other way"
+    assert (values.count(2) > recorded, values.count(3) > AT_LEAST) == (True, True)
     counts = [row["count"] for row in rows.values()]
     assert sorted(counts) == list(range(1, len(counts) + 1)), "a value is missing"
 
@@ -203,7 +205,7 @@ def test_what_ran_before_the_journal_stays_as_it_was_recorded(rig: Any) -> None:
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_topic_corrected_while_the_gateway_is_down_is_that_of_what_waited(rig: Any) -> None:
+def test_topic_corrected_while_stopped_applies_to_the_backlog(rig: Any) -> None:
     config, gateway, wire, listener = rig
     config["publish"][0]["fields"] = FIELDS
     configure(gateway, config)
@@ -219,5 +221,5 @@ def test_a_topic_corrected_while_the_gateway_is_down_is_that_of_what_waited(rig:
     assert gateway.stop()[0] == 0
     assert "no longer configured" not in gateway.log
     assert len(late(listener, "corrected/d1")) > AT_LEAST
-    places = [(one.json["e"], one.json["n"]) for one in listener.on("corrected/d1")]
-    assert places == sorted(places), "newer values came first"
+    positions = [(message.json["e"], message.json["n"]) for message in listener.on("corrected/d1")]
+    assert positions == sorted(positions), "newer values came first"

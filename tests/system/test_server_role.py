@@ -1,4 +1,4 @@
-"""The gateway as a Modbus server, read and written by clients that nobody here wrote; behind it a plant."""
+"""The gateway as a Modbus server for a plant, read and written by third-party clients."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ TAGS: dict[str, Any] = {
 
 
 def site(plant: Plant, **server: Any) -> dict[str, Any]:
-    """One device southwards, a server with its points in another order and other types."""
+    """Return a configuration with one device and a server that exposes its points with other addresses and
+    types.
+    """
     return {
         "version": 1,
         "gateway": {"name": "gw"},
@@ -64,10 +66,12 @@ def site(plant: Plant, **server: Any) -> dict[str, Any]:
 
 @pytest.fixture
 def served(plant: Plant, make_gateway: Callable[..., Gateway]) -> Iterator[tuple[Gateway, ModbusTcpClient]]:
-    """The gateway running, every point read once, and a pymodbus client connected."""
+    """A running gateway that has read every point, and a connected pymodbus client."""
     gateway = make_gateway(site(plant))
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
     client = ModbusTcpClient(LOOPBACK, port=gateway.server_port(), timeout=patience(5))
     assert client.connect()
     yield gateway, client
@@ -75,14 +79,12 @@ def served(plant: Plant, make_gateway: Callable[..., Gateway]) -> Iterator[tuple
 
 
 def registers(client: ModbusTcpClient, address: int, count: int) -> list[int] | int:
-    """Words, or the exception code."""
-    answer = client.read_holding_registers(address, count=count, device_id=7)
-    return answer.exception_code if answer.isError() else answer.registers
+    """Return the register values or the exception code."""
+    response = client.read_holding_registers(address, count=count, device_id=7)
+    return response.exception_code if response.isError() else response.registers
 
 
-def test_points_show_as_registers_as_they_are_now(
-    plant: Plant, served: tuple[Gateway, ModbusTcpClient]
-) -> None:
+def test_registers_show_current_point_values(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:
     gateway, client = served
     plant._write(1, 104, 4321)
     plant._write(1, 105, 215)
@@ -92,14 +94,14 @@ def test_points_show_as_registers_as_they_are_now(
     assert registers(client, 0, 6) == 2, "hr:5 is nothing's"
     assert registers(client, 500, 1) == 2
     assert client.read_holding_registers(0, count=1, device_id=9).exception_code == 11, "no such unit"
-    said = gateway.server()
-    assert (said["state"], said["connections"], said["connections_limit"]) == ("up", 1, 64)
-    assert said["requests_total"] > 4
-    assert said["exceptions_total"]["2"] == 2
+    status = gateway.server()
+    assert (status["state"], status["connections"], status["connections_limit"]) == ("up", 1, 64)
+    assert status["requests_total"] > 4
+    assert status["exceptions_total"]["2"] == 2
     assert 'gateway_server_connections{server="hmi"} 1' in gateway.get("/metrics").body.decode()
 
 
-def test_a_bad_value_is_a_sentinel_or_an_exception_never_the_last_one(
+def test_bad_value_gives_sentinel_or_exception_instead_of_stale_value(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
     _gateway, client = served
@@ -111,14 +113,14 @@ def test_a_bad_value_is_a_sentinel_or_an_exception_never_the_last_one(
     assert registers(client, 2, 3) == [*sentinel, 2]
 
 
-def test_writes_become_commands_and_say_what_became_of_them(
+def test_writes_become_commands_and_report_their_outcome(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
     gateway, client = served
 
     def write(address: int, *words: int) -> int:
-        answer = client.write_registers(address, list(words), device_id=7)
-        return int(answer.exception_code) if answer.isError() else 0
+        response = client.write_registers(address, list(words), device_id=7)
+        return int(response.exception_code) if response.isError() else 0
 
     assert write(10, 1500) == 0
     assert plant.read_registers(1, TABLE, 100, 1) == struct.pack(">H", 1500)
@@ -133,20 +135,22 @@ def test_writes_become_commands_and_say_what_became_of_them(
     until(lambda: client.read_coils(5, count=1, device_id=7).bits[:1] == [True], "the coil reads back")
     plant.stop()
     until(lambda: write(10, 7) == 11, "the device is gone")
-    assert [(one["target"], one["value"], one["outcome"]) for one in gateway.audit()][:10] == [
+    assert [(record["target"], record["value"], record["outcome"]) for record in gateway.audit()][:10] == [
         ("d1/sp", 1500, "accepted"), ("d1/sp", 1500, "verified"),
         ("d1/sp", 1600, "accepted"), ("d1/sp", 1600, "verified"),
         ("d1/sp", 5, "accepted"), ("d1/sp", 5, "verified"),
         ("d1/far", 2.5, "accepted"), ("d1/far", 2.5, "sent"),
         ("d1/pump", True, "accepted"), ("d1/pump", True, "sent"),
     ]  # fmt: skip
-    refused = gateway.audit("refused")
-    assert [(one["target"], one.get("value"), one["outcome"]) for one in refused][:2] == [
+    rejected = gateway.audit("refused")
+    assert [(record["target"], record.get("value"), record["outcome"]) for record in rejected][:2] == [
         ("d1/sp", 4000, "rejected"), ("d1/far", None, "rejected"),
     ]  # fmt: skip
-    assert "4000 is above 3000, the most that may be written" in refused[0]["reason"]
-    assert {one["issuer"] for one in [*gateway.audit(), *refused]} == {"hmi:127.0.0.1"}
-    assert all(one["outcome"] != "verified" for one in gateway.audit() if one["value"] == 7), "it was gone"
+    assert "4000 is above the maximum of 3000" in rejected[0]["reason"]
+    assert {record["issuer"] for record in [*gateway.audit(), *rejected]} == {"hmi:127.0.0.1"}
+    assert all(record["outcome"] != "verified" for record in gateway.audit() if record["value"] == 7), (
+        "it was gone"
+    )
 
 
 def test_mbpoll_reads_and_writes_it(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:
@@ -177,9 +181,7 @@ def test_mbpoll_reads_and_writes_it(plant: Plant, served: tuple[Gateway, ModbusT
 
 
 @pytest.mark.long
-def test_many_clients_and_requests_glued_together(
-    plant: Plant, served: tuple[Gateway, ModbusTcpClient]
-) -> None:
+def test_many_clients_and_pipelined_requests(plant: Plant, served: tuple[Gateway, ModbusTcpClient]) -> None:
 
     gateway, _client = served
     request = bytes.fromhex("0001 0000 0006 07 03 0000 0002".replace(" ", ""))
@@ -187,15 +189,15 @@ def test_many_clients_and_requests_glued_together(
         socket.create_connection((LOOPBACK, gateway.server_port()), timeout=patience(5)) for _ in range(63)
     ]
     try:
-        one = plugs[0]
-        one.sendall(b"".join(n.to_bytes(2, "big") + request[2:] for n in range(50)))
-        answers = b""
-        while len(answers) < 50 * 13:
-            answers += one.recv(4096)
-        assert [answers[at : at + 2] for at in range(0, len(answers), 13)] == [
+        first = plugs[0]
+        first.sendall(b"".join(n.to_bytes(2, "big") + request[2:] for n in range(50)))
+        responses = b""
+        while len(responses) < 50 * 13:
+            responses += first.recv(4096)
+        assert [responses[at : at + 2] for at in range(0, len(responses), 13)] == [
             n.to_bytes(2, "big") for n in range(50)
         ]
-        plugs[1].sendall(b"\xff" * 20)  # no Modbus: this connection ends, no other
+        plugs[1].sendall(b"\xff" * 20)  # invalid Modbus closes only this connection
         assert plugs[1].recv(100) == b""
         for other in plugs[2:]:
             other.sendall(request)
@@ -226,7 +228,7 @@ def test_a_reload_keeps_the_server_unless_it_changed(
 
 
 @pytest.mark.long
-def test_a_reload_of_something_else_keeps_clients_and_a_device_that_moves_to_another_link_is_shown_from_there(
+def test_unrelated_reload_keeps_clients_and_moved_device_is_still_served(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
     gateway, client = served
@@ -251,7 +253,7 @@ def test_a_reload_of_something_else_keeps_clients_and_a_device_that_moves_to_ano
 
 
 @pytest.mark.long
-def test_a_point_whose_device_is_gone_from_the_configuration_is_a_fault_and_the_server_goes_on(
+def test_exposing_a_removed_tag_fails_the_reload_and_server_continues(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
     gateway, client = served

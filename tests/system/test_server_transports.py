@@ -1,4 +1,4 @@
-"""The gateway as a server on every kind of wire at once, asked by pymodbus; one plant behind it."""
+"""The gateway as a Modbus server on every transport at once, with pymodbus as the client."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ UNIT = 7
 
 @pytest.fixture
 def lines(tmp_path: Path) -> Iterator[dict[str, Line]]:
-    found = {name: Line(tmp_path, name) for name in ("rtu", "ascii")}
-    yield found
-    for line in found.values():
+    serial_lines = {name: Line(tmp_path, name) for name in ("rtu", "ascii")}
+    yield serial_lines
+    for line in serial_lines.values():
         line.cut()
 
 
 def site(plant: Plant, authority: Authority, lines: dict[str, Line]) -> dict[str, Any]:
-    """One device, and the same points on five servers."""
+    """Return a configuration that exposes one device's points on five servers."""
     certificate, key = authority.issue("gateway")
     servers: dict[str, dict[str, Any]] = {
         "tls": {
@@ -81,7 +81,7 @@ def site(plant: Plant, authority: Authority, lines: dict[str, Line]) -> dict[str
 
 
 class Served:
-    """A gateway with its servers, and how to get to them."""
+    """A gateway with its servers, and the means to connect to them."""
 
     def __init__(self, gateway: Gateway, authority: Authority, lines: dict[str, Line]) -> None:
         self.gateway = gateway
@@ -89,7 +89,7 @@ class Served:
         self.lines = lines
 
     def over_tls(self, name: str, *, role: str = "") -> ModbusTlsClient:
-        """Connected with a certificate of that role."""
+        """Connect with a certificate for the given role."""
         certificate, key = self.authority.issue(name, role=role)
         context = ssl.create_default_context(cafile=str(self.authority.file))
         context.check_hostname = False
@@ -108,27 +108,29 @@ def served(
     authority = Authority(tmp_path, "plant")
     gateway = make_gateway(site(plant, authority, lines))
     gateway.start()
-    until(lambda: all(one["quality"] == "good" for one in gateway.points().values()), "every point is read")
+    until(
+        lambda: all(point["quality"] == "good" for point in gateway.points().values()), "every point is read"
+    )
     return Served(gateway, authority, lines)
 
 
 def read(client: Any, address: int = 0, count: int = 1) -> list[int] | int:
-    """Words, or the exception code."""
-    answer = client.read_holding_registers(address, count=count, device_id=UNIT)
-    return answer.exception_code if answer.isError() else answer.registers
+    """Return the register values or the exception code."""
+    response = client.read_holding_registers(address, count=count, device_id=UNIT)
+    return response.exception_code if response.isError() else response.registers
 
 
 def write(client: Any, value: int) -> int:
-    """0, or the exception code."""
-    answer = client.write_register(10, value, device_id=UNIT)
-    return answer.exception_code if answer.isError() else 0
+    """Write the set-point and return 0 or the exception code."""
+    response = client.write_register(10, value, device_id=UNIT)
+    return response.exception_code if response.isError() else 0
 
 
 def setpoint(plant: Plant) -> int:
-    """As the device has it."""
-    found = plant.read_registers(1, HOLDING, 100, 1)
-    assert isinstance(found, bytes)
-    return int.from_bytes(found, "big")
+    """Return the set-point stored in the device."""
+    data = plant.read_registers(1, HOLDING, 100, 1)
+    assert isinstance(data, bytes)
+    return int.from_bytes(data, "big")
 
 
 def reads_and_writes(plant: Plant, client: Any, value: int) -> None:
@@ -140,17 +142,15 @@ def reads_and_writes(plant: Plant, client: Any, value: int) -> None:
     assert write(client, 3001) == 3, "beyond max"
 
 
-def test_a_role_may_what_the_configuration_says_and_nobody_else_anything(
-    plant: Plant, served: Served
-) -> None:
+def test_tls_roles_get_only_their_configured_access(plant: Plant, served: Served) -> None:
     operator = served.over_tls("ann", role="Operator")
     viewer = served.over_tls("bob", role="Viewer")
     reads_and_writes(plant, operator, 1234)
     assert read(viewer) == [1234]
     assert write(viewer, 5) == 1
-    for stranger in (served.over_tls("eve", role="operator"), served.over_tls("mallory")):
-        assert (read(stranger), write(stranger, 5)) == (1, 1)
-        stranger.close()
+    for unauthorised in (served.over_tls("eve", role="operator"), served.over_tls("mallory")):
+        assert (read(unauthorised), write(unauthorised, 5)) == (1, 1)
+        unauthorised.close()
     assert setpoint(plant) == 1234
     assert served.gateway.server("tls")["exceptions_total"]["1"] == 5
     operator.close()
@@ -158,8 +158,8 @@ def test_a_role_may_what_the_configuration_says_and_nobody_else_anything(
 
 
 @pytest.mark.long
-def test_over_udp_a_client_that_left_makes_room_for_the_next(plant: Plant, served: Served) -> None:
-    for value in range(900, 905):  # two are let in at once, and none of them says good bye
+def test_idle_udp_client_is_evicted_for_a_new_one(plant: Plant, served: Served) -> None:
+    for value in range(900, 905):  # the limit is two, and UDP clients never disconnect
         client = ModbusUdpClient(LOOPBACK, port=served.gateway.server_port("udp"), timeout=patience(5))
         assert client.connect()
         reads_and_writes(plant, client, value)
@@ -196,7 +196,7 @@ def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> No
 
 
 @pytest.mark.long
-def test_the_delimiter_of_an_ascii_line_changes_where_a_master_says_so(served: Served) -> None:
+def test_master_can_change_the_ascii_delimiter(served: Served) -> None:
     change = ascii_.encode(UNIT, bytes.fromhex("08 0003 2300"))  # to "#", clause 6.8.1
     unknown = ascii_.encode(UNIT, bytes.fromhex("63"))
     with served.lines["ascii"].open_far() as wire:
@@ -207,16 +207,16 @@ def test_the_delimiter_of_an_ascii_line_changes_where_a_master_says_so(served: S
 
 
 def _line_of(wire: Any) -> bytes:
-    heard = b""
-    while not heard.endswith(b"\n"):
-        assert select.select([wire], [], [], patience(5))[0], f"heard only {heard!r}"
-        heard += wire.read(64)
-    return heard
+    received = b""
+    while not received.endswith(b"\n"):
+        assert select.select([wire], [], [], patience(5))[0], f"heard only {received!r}"
+        received += wire.read(64)
+    return received
 
 
 @pytest.mark.long
 def test_a_slave_among_others_answers_only_for_itself(plant: Plant, served: Served) -> None:
-    """mbpoll asks; another slave, which is only its bytes, answers on the same wire."""
+    """mbpoll sends requests on a line that also carries another slave's recorded traffic."""
     line = served.lines["rtu"]
     common = [require("mbpoll"), "-m", "rtu", "-b", "115200", "-P", "none", "-0", "-1", "-q", "-t", "4"]
     other = rtu.encode(9, bytes.fromhex("03 02 1234"))
@@ -236,10 +236,10 @@ def test_a_slave_among_others_answers_only_for_itself(plant: Plant, served: Serv
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "4711" in done.stdout
-    silent = subprocess.run(
+    unanswered = subprocess.run(
         [*common, "-a", "9", "-r", "0", "-o", "0.3", str(line.far)],
         capture_output=True,
         text=True,
         check=False,
     )
-    assert "timed out" in (silent.stdout + silent.stderr).lower()
+    assert "timed out" in (unanswered.stdout + unanswered.stderr).lower()

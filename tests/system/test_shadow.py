@@ -1,4 +1,4 @@
-"""A shadow that a running gateway and a cloud program share: written at once, over an outage, confirmed."""
+"""A shadow shared by a gateway and a cloud program: immediate writes, outages and confirmation."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
 
 def config(plant: Plant, port: int, **rule: Any) -> dict[str, Any]:
-    made = site(plant, port)
-    made["journal"]["unsynchronised"] = "trust"
-    made["devices"]["d1"]["tags"]["sp"]["scan"] = "fast"
-    made["publish"] = []
-    made["sync"] = [{"match": "d1/sp", "uplink": "broker", "topic": "shadow/{device}", **rule}]
-    return made
+    site_config = site(plant, port)
+    site_config["journal"]["unsynchronised"] = "trust"
+    site_config["devices"]["d1"]["tags"]["sp"]["scan"] = "fast"
+    site_config["publish"] = []
+    site_config["sync"] = [{"match": "d1/sp", "uplink": "broker", "topic": "shadow/{device}", **rule}]
+    return site_config
 
 
-def test_what_the_cloud_wants_is_written_and_reported(
+def test_desired_value_is_written_and_reported(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -49,10 +49,10 @@ def test_what_the_cloud_wants_is_written_and_reported(
 
 
 @pytest.mark.long
-def test_what_was_wanted_during_an_outage_waits_for_a_person(
+def test_stale_desired_value_requires_confirmation(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """The cloud changed it last, but long before the gateway heard of it."""
+    """The cloud's change is the latest, but was made long before the gateway received it."""
     require("paho")
     plant.setpoints[1, 100] = 50
     with mosquitto(tmp_path) as broker:
@@ -63,7 +63,7 @@ def test_what_was_wanted_during_an_outage_waits_for_a_person(
         gateway.stop()
         cloud.shadow.want({"sp": 80})
         cloud.talk()
-        time.sleep(1.1)  # real time: so old must it be
+        time.sleep(1.1)  # let the change age in real time
         gateway.start()
         until(lambda: "confirm it" in cloud.talk().delta.get("sp", ""), "why it is not written")
         assert plant.writes == []
@@ -71,9 +71,9 @@ def test_what_was_wanted_during_an_outage_waits_for_a_person(
         assert "d1/sp" in listed
         assert "confirm it" in listed
         steps = gateway.get("/v1/explain?tag=d1/sp").json["steps"]
-        [how] = [one["how"] for one in steps if one["name"] == "shadow"]
-        assert how.startswith("shadow/d1: 80 is wanted, wanted ")
-        gateway.kill()  # as a power cut: it is still known, and still not written
+        [explanation] = [step["how"] for step in steps if step["name"] == "shadow"]
+        assert explanation.startswith("shadow/d1: 80 is wanted, wanted ")
+        gateway.kill()  # after a power cut, the value is still pending and not written
         gateway.start()
         until(
             lambda: "confirm it" in say("shadow", "--state", str(gateway.state)).stdout, "it is still there"
@@ -84,7 +84,7 @@ def test_what_was_wanted_during_an_outage_waits_for_a_person(
         until(lambda: (cloud.talk().reported, cloud.shadow.delta) == ({"sp": 80}, {}), "both agree")
 
 
-def test_what_is_set_at_the_gateway_is_what_is_wanted(
+def test_local_command_updates_the_desired_value(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -103,7 +103,7 @@ def test_what_is_set_at_the_gateway_is_what_is_wanted(
         until(
             lambda: gateway.status()["services"]["sync"]["unusable_messages_total"] == 2, "they are counted"
         )
-        assert "newer than this gateway" in gateway.status()["services"]["sync"]["last_unusable"]
+        assert "too new for this gateway" in gateway.status()["services"]["sync"]["last_unusable"]
         assert plant.writes == [(1, 100, 70)]
 
 
@@ -113,9 +113,9 @@ def test_documents_are_files_on_the_gateway(
 ) -> None:
     require("paho")
     with mosquitto(tmp_path) as broker:
-        made = config(plant, broker.port)
-        made["sync"] = [{"documents": "recipes", "uplink": "broker", "topic": TOPIC}]
-        gateway = make_gateway(made)
+        site_config = config(plant, broker.port)
+        site_config["sync"] = [{"documents": "recipes", "uplink": "broker", "topic": TOPIC}]
+        gateway = make_gateway(site_config)
         gateway.start()
         gateway.await_connected()
         cloud = Cloud(broker)
@@ -129,10 +129,10 @@ def test_documents_are_files_on_the_gateway(
         )
 
 
-def test_a_broker_that_forgets_everything_costs_nothing(
+def test_shadow_converges_after_broker_loses_its_state(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """What the broker had of both is lost with it."""
+    """The messages that the broker held for both sides are lost."""
     require("paho")
     plant.setpoints[1, 100] = 50
     with mosquitto(tmp_path) as broker:
@@ -143,7 +143,7 @@ def test_a_broker_that_forgets_everything_costs_nothing(
         broker.kill()
         plant.setpoints[1, 100] = 60
         cloud.shadow.want({"sp": 80})
-        cloud.shadow.next_message()  # it went, and nobody has it
+        cloud.shadow.next_message()  # sent, but lost
         broker.start()
         until(lambda: cloud.talk().reported == {"sp": 80}, "both agree")
         assert plant.writes == [(1, 100, 80)]

@@ -42,55 +42,55 @@ devices:
 
 
 @pytest.mark.interop
-def test_opendnp3_is_told_what_moves_and_controls_it(tmp_path: Path) -> None:
+def test_opendnp3_receives_changes_and_sends_controls(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     arguments = (str(tmp_path), "--listen", "127.0.0.1:0", "--every", "50ms")
     with simulator(*arguments, protocol="dnp3") as running:
         master = Dnp3Master(running.port)
         try:
             until(lambda: len(set(master.values("Analog", 0, is_event=True))) > 3, "the voltage moves")
-            assert all(10 < one < 11 for one in master.values("Analog", 0)), "as of a unit kV"
+            assert all(10 < voltage < 11 for voltage in master.values("Analog", 0)), "as of a unit kV"
             assert master.order("sbo crob 1 3")["points"] == [[1, "SUCCESS", "SUCCESS"]]
             until(lambda: True in master.values("BinaryOutputStatus", 1), "the breaker is closed")
             assert master.values("Counter", 0)
             assert master.values("OctetString", 0)
-            said = running.tell("set bay1/voltage 99.5")
-            assert said == "bay1/voltage = 99.5, until `release bay1/voltage`"
+            reply = running.tell("set bay1/voltage 99.5")
+            assert reply == "bay1/voltage = 99.5, until `release bay1/voltage`"
             until(lambda: master.values("Analog", 0)[-1] == 99.5, "as it is held")
         finally:
             master.close()
 
 
-def test_by_hand_it_is_said_who_is_silent_and_what_is_refused(tmp_path: Path) -> None:
+def test_probe_reports_timeouts_and_rejections(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     with simulator(str(tmp_path), "--listen", "127.0.0.1:0", protocol="dnp3") as running:
         typed = ["probe", "dnp3", "--host", f"127.0.0.1:{running.port}"]
-        refused = CliRunner().invoke(cli, [*typed, "directory"])
-        assert (refused.exit_code, "refused: NO_FUNCTION" in refused.output) == (1, True), refused.output
-        silent = CliRunner().invoke(cli, [*typed, "--remote", "12", "integrity"])
-    assert "outstation 12, asked by master 1: no response within 5 s" in str(silent.exception)
+        rejected = CliRunner().invoke(cli, [*typed, "directory"])
+        assert (rejected.exit_code, "refused: NO_FUNCTION" in rejected.output) == (1, True), rejected.output
+        timed_out = CliRunner().invoke(cli, [*typed, "--remote", "12", "integrity"])
+    assert "outstation 12, polled by master 1: no response within 5 s" in str(timed_out.exception)
 
 
 @pytest.mark.long
-def test_by_hand_it_ends_where_nobody_reads_what_it_prints(tmp_path: Path) -> None:
+def test_probe_exits_on_broken_pipe(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
 
-    def tell(_received: Received) -> None:
+    def on_received(_received: Received) -> None:
         raise BrokenPipeError
 
-    async def ask(port: int) -> None:
+    async def poll(port: int) -> None:
         link = Dnp3Link.model_validate({"driver": "dnp3", "host": f"127.0.0.1:{port}"})
         async with (
-            OneShotClient(link, 10, clock=SystemClock(), tell=tell) as asker,
+            OneShotClient(link, 10, clock=SystemClock(), tell=on_received) as client,
             asyncio.timeout(patience(30)),
         ):
-            await asker.ask(requests.integrity())
+            await client.ask(requests.integrity())
 
     with (
         simulator(str(tmp_path), "--listen", "127.0.0.1:0", protocol="dnp3") as running,
         pytest.raises(BrokenPipeError),
     ):
-        asyncio.run(ask(running.port))
+        asyncio.run(poll(running.port))
 
 
 @pytest.mark.long
@@ -100,15 +100,15 @@ def test_a_gateway_finds_both_outstations_behind_one_port(
 ) -> None:
     text = SITE.replace(":20000", f":{free_port()}")
     (tmp_path / "gateway.yaml").write_text(text)
-    with simulator(str(tmp_path), protocol="dnp3"):  # where the configuration looks for them
+    with simulator(str(tmp_path), protocol="dnp3"):  # at the configured address
         gateway = make_gateway()
         (gateway.config_dir / "gateway.yaml").write_text(text)
         gateway.start()
 
         def are_all_good() -> bool:
             points = gateway.points()
-            return len(points) == 6 and all(one["quality"] == "good" for one in points.values())
+            return len(points) == 6 and all(point["quality"] == "good" for point in points.values())
 
         until(are_all_good, "all values of both")
-        way = gateway.get("/v1/explain?tag=bay1/voltage").json
-        assert way["steps"][0]["how"] == "as it reported it"
+        explanation = gateway.get("/v1/explain?tag=bay1/voltage").json
+        assert explanation["steps"][0]["how"] == "as reported by the device"

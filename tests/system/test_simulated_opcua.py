@@ -1,4 +1,4 @@
-"""A simulated machine with an OPC UA server as a process: a gateway with the same configuration reads it."""
+"""A simulated OPC UA machine in a subprocess, read by a gateway with the same configuration."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ devices:
 
 @pytest.fixture
 def site(tmp_path: Path) -> Path:
-    """A folder with the configuration, for a port of this machine."""
+    """A configuration folder that uses a free local port."""
     folder = tmp_path / "site"
     folder.mkdir()
     (folder / "gateway.yaml").write_text(SITE.replace("PORT", str(free_port())))
@@ -60,7 +60,7 @@ def site(tmp_path: Path) -> Path:
 
 @contextmanager
 def started(gateway: Gateway) -> Iterator[None]:
-    """It ends before the simulator does: it never asks a port that was given back."""
+    """Run the gateway and stop it before the simulator, so that it never connects to a released port."""
     try:
         gateway.start()
         yield
@@ -71,7 +71,7 @@ def started(gateway: Gateway) -> Iterator[None]:
 @pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
-def test_a_gateway_reads_the_machine_of_its_own_configuration(
+def test_gateway_reads_machine_simulated_from_its_configuration(
     tmp_path: Path, site: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("asyncua")
@@ -81,7 +81,9 @@ def test_a_gateway_reads_the_machine_of_its_own_configuration(
         (gateway.config_dir / file.name).chmod(0o600)
 
     def values() -> dict[str, Any]:
-        return {name: one["value"] for name, one in gateway.points().items() if one["quality"] == "good"}
+        return {
+            name: point["value"] for name, point in gateway.points().items() if point["quality"] == "good"
+        }
 
     arguments = (str(site), "--every", "50ms")
     with simulator(*arguments, protocol="opcua", folder=tmp_path) as running, started(gateway):
@@ -101,12 +103,12 @@ def test_a_gateway_reads_the_machine_of_its_own_configuration(
 
 
 @pytest.mark.long
-def test_it_is_browsed_and_written_by_hand(tmp_path: Path, site: Path) -> None:
+def test_probe_browses_and_writes_the_simulator(tmp_path: Path, site: Path) -> None:
     with simulator(str(site), "--listen", "127.0.0.1:0", protocol="opcua", folder=tmp_path) as running:
 
-        def probe(*words: str) -> list[str]:
+        def probe(*args: str) -> list[str]:
             options = ["--certificates", str(tmp_path / "probe"), "--yes"]
-            done = CliRunner().invoke(cli, ["probe", "opcua", running.addresses[0], *words, *options])
+            done = CliRunner().invoke(cli, ["probe", "opcua", running.addresses[0], *args, *options])
             assert done.exit_code == 0, done.output
             return done.output.splitlines()
 
@@ -118,7 +120,7 @@ def test_it_is_browsed_and_written_by_hand(tmp_path: Path, site: Path) -> None:
         assert probe("read", "nsu=urn:acme:press;s=Temp")[-1].endswith("double")
 
 
-def test_a_configuration_without_an_opcua_client_is_said(tmp_path: Path) -> None:
+def test_configuration_without_an_opcua_client_is_reported(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: g}\n")
     done = run("simulate", "opcua", str(tmp_path))
     assert done.returncode == 78

@@ -1,4 +1,4 @@
-"""Ten minutes of lines that carry less than there is to send: none is dropped, and nothing goes twice."""
+"""Ten minutes on overloaded network links: no connection drops and nothing is sent twice."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from tests.system.slow_wire import SMALL_BYTES, SlowWire
 from tests.system.waiting import Background, until
 
 LINES = {"8 kbit/s": (1_000, SMALL_BYTES), "20 kbit/s": (2_500, SMALL_BYTES), "slow proxy": (1_000, 0)}
-"""Bytes a second, and how much the near end takes at once."""
+"""Bytes per second and receive buffer size of each link."""
 
 
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_ten_minutes_of_slow_lines_without_a_drop_or_a_message_sent_twice(
+def test_slow_links_run_ten_minutes_without_disconnects_or_duplicates(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
@@ -71,14 +71,14 @@ def test_ten_minutes_of_slow_lines_without_a_drop_or_a_message_sent_twice(
         ends = time.monotonic() + 600
         until(lambda: time.monotonic() > ends, "the end of ten minutes", within_s=700)
         for name, wire in wires.items():
-            said = gateway.uplink(name)
-            heard = [one for one in listener.heard if one.topic.startswith(f"plant/{name}/")]
-            numbers = {(one.topic, one.json["e"], one.json["n"]) for one in heard}
-            size = sum(len(one.topic) + len(one.payload) for one in heard)
-            print(f"{name}: {len(heard)} messages, {size / 600:.0f} bytes/s, {wire.accepted} connections")
-            assert said["reconnects_total"] == 0, gateway.log
+            status = gateway.uplink(name)
+            received = [message for message in listener.heard if message.topic.startswith(f"plant/{name}/")]
+            numbers = {(message.topic, message.json["e"], message.json["n"]) for message in received}
+            size = sum(len(message.topic) + len(message.payload) for message in received)
+            print(f"{name}: {len(received)} messages, {size / 600:.0f} bytes/s, {wire.accepted} connections")
+            assert status["reconnects_total"] == 0, gateway.log
             assert wire.accepted == 1
-            assert len(numbers) == len(heard), "something was sent twice"
+            assert len(numbers) == len(received), "something was sent twice"
             assert size > 0.75 * 600 * wire.bytes_per_s, "the line was not used"
         gateway.stop()
 
@@ -86,10 +86,10 @@ def test_ten_minutes_of_slow_lines_without_a_drop_or_a_message_sent_twice(
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.long
-def test_alarms_do_not_wait_behind_what_a_fast_line_had_begun(
+def test_alarms_are_not_delayed_by_data_queued_at_a_higher_rate(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """500 kB/s, and then only 15."""
+    """The rate drops from 500 to 15 kB/s."""
     require("paho")
     plant = Plant(background, units=20)
     plant.start()
@@ -111,14 +111,14 @@ def test_alarms_do_not_wait_behind_what_a_fast_line_had_begun(
         gateway = make_gateway(config)
         gateway.start()
         gateway.await_connected()
-        began = time.monotonic()
-        until(lambda: time.monotonic() > began + 8, "a window as large as the line allows")
+        start = time.monotonic()
+        until(lambda: time.monotonic() > start + 8, "a window as large as the line allows")
         before, changed = len(listener.heard), time.time()
         wire.bytes_per_s = 15_000
         waits: list[float] = []
 
         def has_come() -> bool:
-            read = [one.json["t"] / 1_000 for one in listener.heard[before + len(waits) :]]
+            read = [message.json["t"] / 1_000 for message in listener.heard[before + len(waits) :]]
             waits.extend(time.time() - at for at in read)
             return bool(read) and read[-1] > changed + 3
 
@@ -130,7 +130,7 @@ def test_alarms_do_not_wait_behind_what_a_fast_line_had_begun(
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.long
-def test_a_plan_says_what_a_line_takes(
+def test_plan_predicts_the_data_usage(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     plant = Plant(background, units=4)
@@ -145,9 +145,9 @@ def test_a_plan_says_what_a_line_takes(
         gateway.start()
         gateway.await_connected()
         until(lambda: gateway.uplink()["acknowledged_total"] > 40, "some messages")
-        first, began = gateway.uplink(), time.monotonic()
+        first, start = gateway.uplink(), time.monotonic()
         until(lambda: gateway.uplink()["acknowledged_total"] > 340, "more messages", within_s=40)
-        last, took_s = gateway.uplink(), time.monotonic() - began
+        last, took_s = gateway.uplink(), time.monotonic() - start
         used = (last["budget"]["used_bytes"] - first["budget"]["used_bytes"]) / took_s
         assert used == pytest.approx(planned.bytes_per_s, rel=0.2)
         gateway.stop()

@@ -20,7 +20,7 @@ cases: [{name: none, example: computed, given: ["MSH|^~\\\\&|||||||ADT^A01"], ex
 """
 
 
-def test_the_zone_of_a_source_is_used_and_its_lack_is_shown(
+def test_source_time_zone_is_applied_and_missing_one_is_reported(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
     config = site(tmp_path)
@@ -42,4 +42,4 @@ def test_the_zone_of_a_source_is_used_and_its_lack_is_shown(
     warned = [line.split()[0] for line in command(gateway, "status").splitlines() if "`time_zone`" in line]
     assert warned == ["ward"]
     assert gateway.stop()[0] == 0
-    assert gateway.logs().count("found a time without a zone") == 1
+    assert gateway.logs().count("found a time without a time zone") == 1

@@ -1,4 +1,4 @@
-"""The gateway as a Sparkplug edge node of a primary host that nobody here wrote: `pysparkplug`."""
+"""The gateway as a Sparkplug edge node for a third-party primary host, `pysparkplug`."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
 
 class PrimaryHost(LinePeer):
-    """`peer/host.py`, running."""
+    """A running `peer/host.py`."""
 
     def values(self, metric: str) -> list[Any]:
-        """What births and data of devices said of a metric, in order."""
+        """Return a metric's values from device births and data, in order."""
         return [metrics[metric] for _, device, metrics in self.ask("heard") if device and metric in metrics]
 
 
 @contextmanager
 def primary_host(port: int) -> Iterator[PrimaryHost]:
-    """Of the name `scada`."""
+    """Run a primary host named `scada`."""
     program = [require("pysparkplug"), str(ROOT / "tests/uplink/sparkplug/peer/host.py")]
     with line_peer(PrimaryHost, [*program, str(port), "scada"]) as host:
         yield host
@@ -39,7 +39,7 @@ def primary_host(port: int) -> Iterator[PrimaryHost]:
 def test_a_host_whose_will_is_older_than_its_birth_misses_nothing(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """The gateway may not take such a will for its death, and it is."""
+    """The gateway must not treat such a will as the host's death, although the host is in fact dead."""
     with mosquitto(tmp_path) as broker:
         config = site(plant, broker.port, primary_host="scada", host_silence="1s")
         config["devices"]["d1"]["tags"]["sp"] = {"at": "hr:100", "type": "uint16", "write": {}}
@@ -51,9 +51,9 @@ def test_a_host_whose_will_is_older_than_its_birth_misses_nothing(
             host.ask("set gw d1 sp 1234")
             until(lambda: 1234 in host.values("sp"), "what was set")
             before = host.values("count")[-1]
-        gateway.await_log("in case the host is gone")
+        gateway.await_log("in case the host is offline")
         until(lambda: plant.counts[1] > before + 60, "longer than the silence of a host that is gone")
         last = plant.counts[1]
         with primary_host(broker.port) as host:
-            wanted = set(range(before + 1, last))
-            until(lambda: wanted <= set(host.values("count")), "all that the dead host missed")
+            missed = set(range(before + 1, last))
+            until(lambda: missed <= set(host.values("count")), "all that the dead host missed")

@@ -1,4 +1,4 @@
-"""The gateway as a Sparkplug edge node: followed by a host that is built on `sparkplug-payload`."""
+"""The gateway as a Sparkplug edge node, observed by a host built on `sparkplug-payload`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ REBIRTH: Final = {"name": "Node Control/Rebirth", "type": "Boolean", "value": Tr
 
 
 class Host:
-    """Follows everything from the start; `said` is what each message meant to it."""
+    """A host that subscribes to everything. `said` holds its interpretation of each message."""
 
     def __init__(self, port: int, program: NodePeer, codec: NodePeer) -> None:
         self.mqtt: Final = PahoListener(port, "spBv1.0/#", name="host")
@@ -41,44 +41,50 @@ class Host:
         self._fed = 0
 
     def follow(self) -> list[dict[str, Any]]:
-        """Everything up to now: on a slow machine more may come than the host reads."""
-        begin, self._fed = self._fed, len(self.mqtt.heard)
-        for topic, payload, _ in self.mqtt.heard[begin : self._fed]:
+        """Process only the messages received so far, because on a slow machine more may arrive than the host
+        can read.
+        """
+        start, self._fed = self._fed, len(self.mqtt.heard)
+        for topic, payload, _ in self.mqtt.heard[start : self._fed]:
             if not topic.startswith("spBv1.0/STATE/"):
                 self.said.append(self._program.ask(f"{topic} {payload.hex()}"))
         return self.said
 
     def kinds(self, since: int = 0, *, without: str = "") -> list[str]:
-        """NBIRTH, DDATA …, from message number `since` on, those in a row that are the same once."""
-        found = [one["kind"] for one in self.follow()[since:] if one["kind"] != without]
-        return [kind for at, kind in enumerate(found) if not at or kind != found[at - 1]]
+        """Return the message types from index `since` on, without consecutive duplicates."""
+        kinds = [message["kind"] for message in self.follow()[since:] if message["kind"] != without]
+        return [kind for at, kind in enumerate(kinds) if not at or kind != kinds[at - 1]]
 
     def data(self, device: str, since: int = 0) -> list[dict[str, Any]]:
-        """Each DDATA of a device, from message number `since` on."""
-        return [one for one in self.follow()[since:] if one["kind"] == "DDATA" and one["device"] == device]
+        """Return a device's DDATA messages from index `since` on."""
+        return [
+            message
+            for message in self.follow()[since:]
+            if message["kind"] == "DDATA" and message["device"] == device
+        ]
 
     def await_kind(self, kind: str, *, since: int = 0, count: int = 1) -> None:
-        """Wait for so many messages of a kind."""
+        """Wait for `count` messages of a type."""
         until(
-            lambda: sum(one["kind"] == kind for one in self.follow()[since:]) >= count,
+            lambda: sum(message["kind"] == kind for message in self.follow()[since:]) >= count,
             f"{count} {kind} after message {since}",
             within_s=40,
         )
 
     def command(self, topic: str, *metrics: dict[str, Any]) -> None:
-        """NCMD or DCMD, as `sparkplug-payload` writes it."""
+        """Publish an NCMD or DCMD encoded by `sparkplug-payload`."""
         data = self._codec.request(op="encode", payload={"timestamp": 1, "metrics": list(metrics)})
         self.mqtt.publish(f"spBv1.0/{topic}", bytes.fromhex(data), qos=0)
 
     @property
     def faults(self) -> list[str]:
-        """What the host complained about."""
-        return [fault for one in self.follow() for fault in one["faults"]]
+        """The protocol errors that the host reported."""
+        return [fault for message in self.follow() for fault in message["faults"]]
 
 
 @contextmanager
 def followed(folder: Path) -> Iterator[tuple[Broker, Host]]:
-    """A broker and a host on it."""
+    """Run a broker with a connected host."""
     require("paho")
     with (
         mosquitto(folder, BROKER) as broker,
@@ -93,18 +99,18 @@ def followed(folder: Path) -> Iterator[tuple[Broker, Host]]:
 
 
 def told(host: Host, device: str) -> dict[int, dict[str, Any]]:
-    """What data of a device said, by its count; each time the same."""
-    found: dict[int, dict[str, Any]] = {}
-    for one in host.follow():
-        if one["kind"] == "DDATA" and one["device"] == device:
-            row = {value["name"]: value["value"] for value in one["values"]}
+    """Return a device's data rows by count, checking that duplicates are identical."""
+    rows: dict[int, dict[str, Any]] = {}
+    for message in host.follow():
+        if message["kind"] == "DDATA" and message["device"] == device:
+            row = {value["name"]: value["value"] for value in message["values"]}
             if row.get("count") is not None:
-                assert found.setdefault(row["count"], row) == row
-    return found
+                assert rows.setdefault(row["count"], row) == row
+    return rows
 
 
 @pytest.mark.long
-def test_a_host_follows_ten_thousand_metrics_over_a_rebirth_and_a_kill_without_a_gap(
+def test_10_000_metrics_have_no_gap_across_rebirth_and_kill(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     plant = Plant(background, units=50)
@@ -131,12 +137,12 @@ def test_a_host_follows_ten_thousand_metrics_over_a_rebirth_and_a_kill_without_a
         assert gateway.stop()[0] == 0
         host.await_kind("NDEATH", count=2)
         assert host.faults == []
-        births = [one for one in host.said if one["kind"] == "NBIRTH"]
-        assert [one["bdSeq"] for one in births] == [0, 0, 1]
-        assert [one["bdSeq"] for one in host.said if one["kind"] == "NDEATH"] == [0, 1]
-        begin = host.said.index(births[-1])
-        last = [one for one in host.said[begin:] if one["kind"] == "DBIRTH"][:50]
-        assert sum(len(one["values"]) for one in last) == 10_000
+        births = [message for message in host.said if message["kind"] == "NBIRTH"]
+        assert [message["bdSeq"] for message in births] == [0, 0, 1]
+        assert [message["bdSeq"] for message in host.said if message["kind"] == "NDEATH"] == [0, 1]
+        start = host.said.index(births[-1])
+        last = [message for message in host.said[start:] if message["kind"] == "DBIRTH"][:50]
+        assert sum(len(message["values"]) for message in last) == 10_000
         names = {value["name"]: value["value"] for value in births[-1]["values"]}
         assert names["Gateway/Name"] == "gw"
 
@@ -182,7 +188,7 @@ def test_cuts_and_kills_lose_nothing_that_was_committed(
 
 
 @pytest.mark.long
-def test_values_wait_for_the_primary_host_and_survive_it_and_the_broker(
+def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     plant = Plant(background, units=2)
@@ -192,14 +198,15 @@ def test_values_wait_for_the_primary_host_and_survive_it_and_the_broker(
         gateway.start()
         until(lambda: "scada" in gateway.uplink()["reason"], "the reason in the status")
         assert (
-            gateway.uplink()["reason"] == "waits for primary host scada, which has not said that it is online"
+            gateway.uplink()["reason"]
+            == "waits for primary host scada, which has not reported that it is online"
         )
         until(lambda: gateway.uplink()["backlog"] > 40, "a backlog")
         assert host.follow() == []
         host.mqtt.publish(STATE, {"online": True, "timestamp": 5}, retain=True)
         until(lambda: gateway.uplink()["backlog"] < 10, "the backlog to go")
         host.await_kind("DDATA", count=60)
-        host.mqtt.client.unsubscribe("spBv1.0/#")  # dead, and the broker does not know it yet
+        host.mqtt.client.unsubscribe("spBv1.0/#")  # the host is dead, but the broker has not noticed yet
         delivered = gateway.uplink()["acknowledged_total"]
         until(lambda: gateway.uplink()["acknowledged_total"] > delivered + 40, "data to nobody")
         host.mqtt.publish(STATE, {"online": False, "timestamp": 5}, retain=True)
@@ -215,18 +222,19 @@ def test_values_wait_for_the_primary_host_and_survive_it_and_the_broker(
         host.mqtt.publish(STATE, {"online": True, "timestamp": 7}, retain=True)
         host.await_kind("DDATA", since=mark, count=60)
         host.mqtt.subscribed.clear()
-        broker.restart()  # killed: it knows of no death, and the host says anew that it is there
+        broker.restart()  # the killed broker sends no will, and the host announces itself again
         host.mqtt.await_subscription()
         host.mqtt.publish(STATE, {"online": True, "timestamp": 8}, retain=True)
         after = len(host.said)
         host.await_kind("DDATA", since=after, count=20)
         until(
-            lambda: not all(one["values"][0]["historical"] for one in host.data("d1", after)), "values of now"
+            lambda: not all(message["values"][0]["historical"] for message in host.data("d1", after)),
+            "values of now",
         )
         assert gateway.stop()[0] == 0
         host.await_kind("NDEATH")
         assert host.faults == []
-        kinds = host.kinds(without="NDATA")  # the node's own figures come once a minute
+        kinds = host.kinds(without="NDATA")  # the node's own metrics are sent once a minute
         assert kinds == [*["NBIRTH", "DBIRTH", "DDATA"] * 3, "NDEATH"]
         assert host.data("d1")[0]["values"][0]["historical"]
         counts = sorted(told(host, "d1"))
@@ -234,7 +242,7 @@ def test_values_wait_for_the_primary_host_and_survive_it_and_the_broker(
 
 
 @pytest.mark.long
-def test_the_broker_is_found_where_the_primary_host_is(
+def test_node_selects_the_broker_with_the_primary_host(
     tmp_path: Path, make_gateway: Callable[..., Gateway], plant: Plant
 ) -> None:
     with mosquitto(tmp_path / "first", BROKER) as empty, followed(tmp_path) as (broker, host):
@@ -244,14 +252,14 @@ def test_the_broker_is_found_where_the_primary_host_is(
         gateway = make_gateway(config)
         gateway.start()
         host.await_kind("DDATA", count=5)
-        assert gateway.log.count("link is") == 3  # that of the plant is up; this one down once, then back
+        assert gateway.log.count("link is") == 3  # plant link up; uplink down once, then restored
         assert gateway.stop()[0] == 0
         assert host.faults == []
-        assert host.said[0]["bdSeq"] == 1  # one connection came to nothing
+        assert host.said[0]["bdSeq"] == 1  # one connection was abandoned
 
 
 @pytest.mark.long
-def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
+def test_host_writes_permitted_tags_and_sees_device_deaths_and_births(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     plant = Plant(background, units=1)
@@ -262,7 +270,8 @@ def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
         tags["valve"] = {"at": "hr:100", "type": "uint16", "write": {"max": 10}}
         tags["pump"] = {"at": "hr:101", "type": "uint16", "write": {}}
         config["devices"]["d1"]["demote"] = {"after": 1, "retry": "100ms"}
-        config["devices"]["sums"] = {"tags": {"more": {"expr": "d1/count + 1"}}}  # never gone: it has no link
+        # never offline, because it has no link
+        config["devices"]["sums"] = {"tags": {"more": {"expr": "d1/count + 1"}}}
         config["commands"] = [{"match": "d1/valve", "uplink": "broker"}]
         gateway = make_gateway(config)
         gateway.start()
@@ -277,8 +286,8 @@ def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
         mark = len(host.said)
         plant.stop()
         host.await_kind("DDEATH", since=mark)
-        assert {one["device"] for one in host.said[mark:] if one["kind"] == "DDEATH"} == {"d1"}
-        assert any(one["kind"] == "DDATA" and one["device"] == "sums" for one in host.said)
+        assert {message["device"] for message in host.said[mark:] if message["kind"] == "DDEATH"} == {"d1"}
+        assert any(message["kind"] == "DDATA" and message["device"] == "sums" for message in host.said)
         plant.start()
         host.await_kind("DBIRTH", since=mark)
         host.await_kind("DDATA", since=len(host.said), count=5)
@@ -286,9 +295,9 @@ def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
         config["publish"][0] |= {"nest": True, "rename": {"tag": {"valve": "outlet.valve"}}}
         gateway.configure(config)
         mark = len(host.follow())
-        assert "is taken over" in gateway.reload()
+        assert "configuration applied" in gateway.reload()
         host.await_kind("DBIRTH", since=mark)
-        birth = next(one for one in host.said[mark:] if one["kind"] == "DBIRTH")
+        birth = next(message for message in host.said[mark:] if message["kind"] == "DBIRTH")
         assert {value["name"] for value in birth["values"]} == {*tags, "outlet/valve"} - {"valve"}
         host.await_kind("DDATA", since=len(host.said), count=5)
         assert gateway.stop()[0] == 0
@@ -296,10 +305,10 @@ def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
 
 
 @pytest.mark.long
-def test_the_example_runs_as_it_is_and_takes_a_command(
+def test_example_configuration_runs_and_accepts_a_command(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
-    """With other ports."""
+    """Only the ports are changed."""
     example = (ROOT / "configs/sparkplug/gateway.yaml").read_text()
     with (
         followed(tmp_path) as (broker, host),
