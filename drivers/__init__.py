@@ -1,4 +1,4 @@
 """The protocol drivers, one package each. A site imports only those that it uses.
 
-Start reading at `kinds`, the list of shipped drivers, then any driver's plugin.py.
+Start with `kinds`, the list of shipped drivers, then any driver's plugin.py.
 """

@@ -1,4 +1,4 @@
 """The client for boards that use SMP (Simple Management Protocol): values, files and signed firmware updates.
 
-Start reading at `board`. `update` installs an image.
+Start with `board`. `update` installs an image.
 """

@@ -1,4 +1,4 @@
 """The CAN driver: plain signals, J1939 and CANopen on one bus.
 
-Start reading at `plugin`. `assemble` compiles a link, and `driver` runs it.
+Start with `plugin`. `assemble` compiles a link, and `driver` runs it.
 """

@@ -1,4 +1,4 @@
 """The OPC UA driver. This package implements the server; the `client` subpackage reads from other servers.
 
-Start reading at `plugin`, then `server`.
+Start with `plugin`, then `server`.
 """

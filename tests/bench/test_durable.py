@@ -29,7 +29,7 @@ def test_commits_are_compared_with_the_bare_disk_and_sqlite(tmp_path: Path) -> N
     timings = journal.commits(tmp_path, together=3, seconds=0.02)
     assert len(timings.bare) == len(timings.ours) == len(timings.sqlite) == len(timings.stream_ours) >= 1
     assert timings.ratio > 0
-    assert "3 a commit, in a row" in journal.lines(timings)[-1]
+    assert "3 per commit, pipelined" in journal.lines(timings)[-1]
 
 
 def test_generated_backlog_is_a_valid_journal(tmp_path: Path) -> None:

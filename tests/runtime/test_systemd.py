@@ -83,7 +83,7 @@ def test_hanging_journal_stops_the_heartbeat_and_is_reported(caplog: pytest.LogC
 
     with caplog.at_level(logging.INFO):
         run(main())
-    assert "STATUS=the journal is not responding (normal)" in messages
+    assert "STATUS=the journal does not answer (normal)" in messages
     logged = [(record.levelname, record.message) for record in caplog.records]
     assert logged == [
         ("ERROR", "the journal is not responding: disk I/O is hanging"),

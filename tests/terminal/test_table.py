@@ -184,7 +184,7 @@ def test_uplink_that_is_down_shows_its_backlog_and_its_age() -> None:
         quarantined_total=2,
     )
     text = draw(fed(status=plant_status(uplinks=(uplink,))), width=120)
-    assert "cloud connecting broker:8883  host unreachable  backlog 12.3 k since 2.0 h  2 quarantined" in text
+    assert "cloud connecting broker:8883  host unreachable  backlog 12.3 k for 2.0 h  2 quarantined" in text
 
 
 def test_server_shows_its_clients_or_why_it_is_down() -> None:
@@ -245,7 +245,7 @@ def test_operator_interventions_are_shown() -> None:
     view = fed(status=msgspec.structs.replace(plant_status(), interventions=interventions))
     text = draw(view, width=130)
     assert " held    boiler/temp substituted as 81.5 by anna since 12:00: probe is out  and 1 more" in text
-    expected = "  held: boiler/level substituted as 81.5 by anna since 12:00: probe is out"
+    expected = "  override: boiler/level substituted as 81.5 by anna since 12:00: probe is out"
     assert expected in view.plain_lines(limit=3)
     assert expected not in view.plain_lines(limit=3)
     assert " held " not in draw(fed())

@@ -1,4 +1,4 @@
 """Access to a CAN bus: SocketCAN, python-can adapters and UDP multicast.
 
-Start reading at `interface`. `opening` chooses the implementation.
+Start with `interface`. `opening` chooses the implementation.
 """

@@ -1,4 +1,4 @@
 """CANopen on a CAN bus: nodes, PDOs, SDO polling, emergencies and EDS files.
 
-Start reading at `protocol`. `node` holds the state of one node.
+Start with `protocol`. `node` holds the state of one node.
 """

@@ -1,4 +1,4 @@
 """The gateway's alarms as OPC UA conditions (Part 9), with their events, nodes and methods.
 
-Start reading at `conditions`.
+Start with `conditions`.
 """

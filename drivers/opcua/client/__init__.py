@@ -1,5 +1,5 @@
 """The OPC UA client, built on asyncua: subscriptions, history backfill after an outage, writes and method
 calls.
 
-Start reading at `driver`.
+Start with `driver`.
 """

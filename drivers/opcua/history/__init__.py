@@ -1,4 +1,4 @@
 """The server's historical access, backed by the gateway's historian (Parts 11 and 13).
 
-Start reading at `history_reading`.
+Start with `history_reading`.
 """

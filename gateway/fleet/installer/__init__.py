@@ -1,4 +1,4 @@
 """The installer, which verifies an update, applies it on probation, and keeps it or rolls it back.
 
-Start reading at `installer`.
+Start with `installer`.
 """

@@ -1,4 +1,4 @@
 """Pairs a gateway with its fleet server, and renews its certificate.
 
-Start reading at `pair`.
+Start with `pair`.
 """

@@ -1,4 +1,4 @@
 """Carries updates and reports on a USB stick, for gateways without a network.
 
-Start reading at `exporting`, then `importing`.
+Start with `exporting`, then `importing`.
 """
