@@ -108,7 +108,7 @@ class _Lines:
         if not row.time_quality.startswith("good"):
             text.append(f"  time {row.time_quality}", style="yellow")
         if row.missing:
-            text.append(f"  {row.missing} earlier values thinned out", style="yellow")
+            text.append(f"  {row.missing} thinned out earlier", style="yellow")
         if row.time_origin == "device":
             text.append("  device timestamp", style="dim")
         elif is_of_span:
@@ -144,7 +144,7 @@ def _gap(row: GapRow) -> str:
     start, end = _local(row.from_), _local(row.to)
     seconds = (end - start).total_seconds()
     if seconds < 0:
-        return f"{row.reason}: set back by {duration(-seconds)}, to {_clock(end)}"
+        return f"{row.reason}: moved back by {duration(-seconds)}, to {_clock(end)}"
     lane_suffix = f" (lane {row.lane})" if row.lane else ""
     if not seconds:
         return f"{row.reason}{lane_suffix}, duration unknown: the clock was changed in the meantime"

@@ -342,7 +342,7 @@ def _check_file(
     try:
         mode = path.stat().st_mode
         if not stat.S_ISREG(mode):
-            file_error = position, f"{shown(value)}, which is not a file", expected
+            file_error = position, f"{shown(value)}, which is not a regular file", expected
         elif not os.access(path, os.R_OK):
             file_error = position, f"{shown(value)}, which cannot be read", "a file that this user can read"
         elif reference.secret and mode & stat.S_IROTH:

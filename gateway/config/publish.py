@@ -197,7 +197,7 @@ class Publish(Model):
     topic: Text = Field(
         "",
         min_length=1,
-        description="Topic. With {tag}, one message is sent per value; without it, one per scan of a device. "
+        description="Topic; with {tag}, one message is sent per value; without it, one per scan of a device. "
         "Required, except for Sparkplug, which has its own topics.",
     )
     format: Literal["json", "msgpack", "cbor", "influx", "senml", "senml-cbor", "template", "raw"] = Field(

@@ -61,7 +61,7 @@ def test_table_shows_all_details_and_values_fit_80_columns(monkeypatch: pytest.M
     text = "\n".join(lines)
     for expected in (
         "2026-05-01", "10:00:00.500", "1499.99 rpm", "bad/comm-lost", "running: 5 min, until 10:05:00.000",
-        "back by 65 min, to 09:00:00.000", "duration unknown", "running rpm", "12 earlier values thinned out",
+        "back by 65 min, to 09:00:00.000", "duration unknown", "running rpm", "12 thinned out earlier",
         "time uncertain/clock-not-synchronised", "device timestamp",
     ):  # fmt: skip
         assert expected in text

@@ -1,4 +1,4 @@
-# Imported from the table input.csv. Look through it, then `gateway check` it.
+# Imported from the table input.csv. Review it, then run `gateway check`.
 version: 1
 gateway: {name: imported}
 

@@ -1,4 +1,4 @@
-# Imported from the Home Assistant configuration input.yaml. Look through it, then `gateway check` it.
+# Imported from the Home Assistant configuration input.yaml. Review it, then run `gateway check`.
 version: 1
 gateway: {name: imported}
 

@@ -1,4 +1,4 @@
-# Imported from the Telegraf configuration input.conf. Look through it, then `gateway check` it.
+# Imported from the Telegraf configuration input.conf. Review it, then run `gateway check`.
 version: 1
 gateway: {name: imported}
 

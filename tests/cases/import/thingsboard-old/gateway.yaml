@@ -1,4 +1,4 @@
-# Imported from the ThingsBoard connector input.json. Look through it, then `gateway check` it.
+# Imported from the ThingsBoard connector input.json. Review it, then run `gateway check`.
 version: 1
 gateway: {name: imported}
 

@@ -2,7 +2,7 @@
 imported.
 
 `tests/cases/import/NAME/` holds `input.*`, the expected files and `remarks.txt`. To regenerate them, run
-`python -m tests.cli.test_importing` and review the diff.
+`python -m tests.drivers.modbus.tools.test_importing` and review the diff.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-# Imported from the table input.csv: `use: imported` where it is in maps/.
+# Imported from the table input.csv. Save it in maps/, then reference it with `use: imported`.
 map:
   driver: modbus
   maker: unknown
   model: imported
-  sources: [{title: the table input.csv, address: "imported; say here where it is from"}]
+  sources: [{title: the table input.csv, address: "imported; enter the original location here"}]
   checked: one source
 
 template:

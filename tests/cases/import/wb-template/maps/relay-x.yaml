@@ -1,9 +1,9 @@
-# Imported from the wb-mqtt-serial file input.json: `use: relay-x` where it is in maps/.
+# Imported from the wb-mqtt-serial file input.json. Save it in maps/, then reference it with `use: relay-x`.
 map:
   driver: modbus
   maker: unknown
   model: Relay module X
-  sources: [{title: the wb-mqtt-serial file input.json, address: "imported; say here where it is from"}]
+  sources: [{title: the wb-mqtt-serial file input.json, address: "imported; enter the original location here"}]
   checked: one source
 
 template:
