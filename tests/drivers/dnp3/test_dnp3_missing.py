@@ -81,7 +81,7 @@ def test_missing_point_is_bad_and_logged_once_and_recovers(
 
     with caplog.at_level(logging.INFO, "drivers.dnp3"):
         driven(PLAIN, script, far=lambda: Far(Module()))
-    (line,) = [record for record in caplog.records if "does not have" in record.message]
+    (line,) = [record for record in caplog.records if "not found in the outstation" in record.message]
     assert line.points == "ai:2-3"  # type: ignore[attr-defined]  # a fact of the line
     assert [record.points for record in caplog.records if "points are available again" in record.message] == [
         "ai:2-3"

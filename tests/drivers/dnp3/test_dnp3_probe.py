@@ -28,7 +28,7 @@ from tests.peers import require
         ("--host h restart", "restart: expected the argument cold (whole device) or warm"),
         ("--host h:x integrity", "--host: found the port 'x' in 'h:x', expected a port from 1 to 65535"),
         ("--host h --cert /x integrity", "--cert: found cert with transport: tcp, expected no cert"),
-        ("--port /dev/x integrity", "--line: found no 'serial', expected serial: baud rate"),
+        ("--port /dev/x integrity", "--line: found no 'serial', expected serial: the devices' baud rate"),
         ("integrity", "expected DIR LINK ACTION"),
     ],
 )

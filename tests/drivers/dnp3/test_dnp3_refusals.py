@@ -64,8 +64,8 @@ def test_rejected_control_names_the_setting() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
         rig.station.answers = lambda _request: ([], Indications.NO_FUNCTION)
-        assert "; mode: sbo in the tag's write" in (await rig.command("lamp", True)).reason
-        assert "; mode: direct in the tag's write" in (await rig.command("trip", True)).reason
+        assert "; use mode: sbo in the tag's write" in (await rig.command("lamp", True)).reason
+        assert "; use mode: direct in the tag's write" in (await rig.command("trip", True)).reason
         rig.station.answers = lambda _request: ([], Indications.OBJECT_UNKNOWN)
         assert (await rig.command("level", 5)).reason.endswith("at, and size in its write")
 

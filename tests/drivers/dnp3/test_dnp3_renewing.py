@@ -170,7 +170,7 @@ def test_key_file_round_trip(tmp_path: Path) -> None:
     with pytest.raises(KeyFault, match="the line for user 8 of station 1 no longer exists"):
         write_keys(path, 1, 8, new, 0)
     (tmp_path / "keys.new").mkdir()
-    with pytest.raises(KeyFault, match="keys cannot be written"):
+    with pytest.raises(KeyFault, match="cannot write keys"):
         write_keys(path, 1, 7, new, 0)
 
 
@@ -193,7 +193,7 @@ def test_key_attributes_are_validated(tmp_path: Path, more: str, found: str) -> 
     [
         (f"10 {KEY.hex()} bay-7", "a key of 16 octets"),
         (f"10 {AUTHORITY.key.hex()}", "2 fields that are not an address, key and name"),
-        (f"10 {AUTHORITY.key.hex()} a\n10 {AUTHORITY.key.hex()} b", "outstation 10 again"),
+        (f"10 {AUTHORITY.key.hex()} a\n10 {AUTHORITY.key.hex()} b", "duplicate outstation 10"),
     ],
 )
 def test_authority_file_is_validated(tmp_path: Path, text: str, found: str) -> None:

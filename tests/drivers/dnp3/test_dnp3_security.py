@@ -102,7 +102,7 @@ def test_wrong_key_blocks_controls_and_status_gives_the_reason(tmp_path: Path) -
         ("10 7 xy", "a key that is not hexadecimal"),
         ("10 7 0011", "a key of 2 octets"),
         (f"10 0 {KEY.hex()}", "station 10, user 0"),
-        (f"10 7 {KEY.hex()}\n10 7 {KEY.hex()}", "line 2 of keys: user 7 of station 10 again"),
+        (f"10 7 {KEY.hex()}\n10 7 {KEY.hex()}", "line 2 of keys: duplicate user 7 of station 10"),
         ("10 7 €", "keys, which cannot be read (not plain text)"),
     ],
 )

@@ -105,9 +105,9 @@ def faults(
             'at: "ai:1", scan: normal',
             "found scan normal, expected no scan: events are polled by class",
         ),
-        ("tag", 'at: "bi:2", type: int', "found type int of a binary input, expected no type: it is bool"),
+        ("tag", 'at: "bi:2", type: int', "found type int for a binary input, expected no type: it is bool"),
         ("tag", 'at: "ai:1", write: {}', "found write for an analog input, expected no write"),
-        ("tag", 'at: "bo:1", write: {size: int16}', "found size of a binary output, expected no size"),
+        ("tag", 'at: "bo:1", write: {size: int16}', "found size for a binary output, expected no size"),
         ("tag", 'at: "bo:1", write: {shown_by: a}', "found shown_by without verify"),
         (
             "tag",
@@ -122,14 +122,18 @@ def faults(
         ("tag", 'at: "ctr:1", event_deadband: 2', "found event_deadband for a counter"),
         ("tag", 'at: "boc:1", event_class: 1', "found event_class for a binary output command"),
         ("link", "local: 1", "found neither 'host' nor 'listen'"),
-        ("link", "host: h, listen: 0.0.0.0", "found host and listen, expected one of them"),
+        ("link", "host: h, listen: 0.0.0.0", "found both host and listen, expected only one of them"),
         ("link", "host: h, allow: 10.0.0.5", "found allow on a link that does not accept connections"),
         (
             "link",
             "host: h, port: /dev/x",
             "found port with transport: tcp, expected no port: that key is for serial",
         ),
-        ("link", "transport: serial, port: /dev/x", "found no 'serial', expected serial: baud rate"),
+        (
+            "link",
+            "transport: serial, port: /dev/x",
+            "found no 'serial', expected serial: the devices' baud rate",
+        ),
         ("link", "transport: tls, listen: 0.0.0.0", "found no 'ca', expected ca: mutual TLS is required"),
         ("link", "host: h, unsolicited: [1, 1]", "found a duplicate class"),
         (

@@ -61,8 +61,8 @@ def count(stations: Pair, statistic: Statistic) -> int:
 
 
 def refusals(stations: Pair) -> list[int]:
-    objects = [security.only_object(fragments.decode(octets)) for direction, octets in stations.wire if direction == "<"
-             and octets[1] == Function.AUTHENTICATION_RESPONSE]  # fmt: skip
+    objects = [security.only_object(fragments.decode(octets)) for direction, octets in stations.wire
+               if direction == "<" and octets[1] == Function.AUTHENTICATION_RESPONSE]  # fmt: skip
     return [item.reason for item in objects if isinstance(item, security.Fault)]
 
 
@@ -308,7 +308,7 @@ def test_objects_are_encoded_with_sizes_first(found: update_keys.Object, octets:
     assert update_keys.decode(variation, wire) == found
     if variation != 15:
         for other in (wire[:-1], wire + b"1", wire[:3]):
-            with pytest.raises(RemoteProtocolError, match=f"g120v{variation}: found"):
+            with pytest.raises(RemoteProtocolError, match=f"g120v{variation}: (found|too short)"):
                 update_keys.decode(variation, other)
 
 

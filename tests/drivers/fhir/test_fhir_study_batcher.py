@@ -154,7 +154,7 @@ def test_close_fails_pending_objects() -> None:
         gathering = StudyBatcher(Server().write, at_once)
         _, second = [await answer_of(gathering, bundle(number), str(number)) for number in range(2)]
         gathering.close()
-        with pytest.raises(LinkError, match="closes"):
+        with pytest.raises(LinkError, match="is closing"):
             await second
 
     run(main())

@@ -35,7 +35,7 @@ DATA_TYPES = {
 }  # fmt: skip
 
 PARTS = {  # data types that a shape reads inline
-    **{f"{type_name}[CodeableConcept]": {"CodeableConcept": "CWE"} for type_name in ("CE", "CNE", "IS", "ID")},
+    **{f"{name}[CodeableConcept]": {"CodeableConcept": "CWE"} for name in ("CE", "CNE", "IS", "ID")},
     "ID[Coding]": {"Coding": "CWE"}, "FN[HumanName]": {"HumanName": "XPN.1"},
     "SAD[Address]": {"Address": "XAD.1"}, "CWE[Quantity]": {"Unit": "OBX-6"},
     "DLN[Identifier]": {"Patient": "PID-20"},

@@ -73,7 +73,7 @@ def test_directory_round_trips(found: list[Entry]) -> None:
 
 
 def test_oversized_names_and_numbers_are_rejected() -> None:
-    with pytest.raises(LocalProtocolError, match="expected 1024 at most"):
+    with pytest.raises(LocalProtocolError, match="expected at most 1024"):
         files.encode(Entry("a" * 1025))
     with pytest.raises(LocalProtocolError, match="file object"):
         files.encode(Entry("a", size=1 << 32))

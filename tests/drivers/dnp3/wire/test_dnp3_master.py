@@ -167,7 +167,7 @@ def test_lost_connection_fails_every_request() -> None:
     setup.ask(requests.events(), "a")
     setup.ask(requests.events(), "b")
     setup.ask(requests.events(), "c")
-    with pytest.raises(LocalProtocolError, match="2 requests wait already"):
+    with pytest.raises(LocalProtocolError, match="2 requests are already queued"):
         setup.ask(requests.events(), "d")
     assert setup.session.withdraw("c")
     assert not setup.session.withdraw("a")

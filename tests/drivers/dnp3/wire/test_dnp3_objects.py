@@ -174,7 +174,7 @@ def test_descriptions_of_fragments_and_frames() -> None:
         "RESPONSE 14, NEED_TIME: g70v4 file: handle 305419896, size 830, block size 1024, request 4, success"
     )
     assert descriptions["main packet 154"].endswith(
-        "malformed: g60v4: found the qualifier 0xed: 3c 02 06 3c 03 06 3c 04 ed"
+        "malformed: g60v4: unsupported qualifier 0xed: 3c 02 06 3c 03 06 3c 04 ed"
     )
     frames = {origin: describe_frame(frame) for origin, frame in captured_frames()}
     assert frames["link_only packet 1"] == "outstation 1 to 100, request status"
@@ -185,7 +185,10 @@ def test_descriptions_of_fragments_and_frames() -> None:
 
 
 def test_layout_sizes() -> None:
-    assert {key: layout.size for key, layout in LAYOUTS.items() if key in {(12, 1), (32, 8), (22, 5), (50, 4)}} == {
+    sizes = {
+        key: layout.size for key, layout in LAYOUTS.items() if key in {(12, 1), (32, 8), (22, 5), (50, 4)}
+    }
+    assert sizes == {
         (12, 1): 11, (32, 8): 15, (22, 5): 11, (50, 4): 11,
     }  # fmt: skip
 

@@ -187,14 +187,14 @@ def test_expressions(expression: str, found: list[Any] | None) -> None:
         ("name.", "found the end at character 6, expected a name"),
         ("(active", "found the end at character 8, expected ')'"),
         ("active and", "found the end at character 11, expected a name, a function or a value"),
-        ("active ? 1", "found '? 1' at character 8"),
+        ("active ? 1", "unexpected '? 1' at character 8"),
         ("active active", "found 'active' at character 8, expected an operator or the end"),
         ("@2012-13-01", "found '@2012-13-01' at character 1, expected a date or time"),
         ("value is Quantitty", "found 'value', expected an element of Patient"),
         ("active is Quantitty", "found the type 'Quantitty', expected a FHIR R4 or FHIRPath type"),
         ("(" * 60 + "1" + ")" * 60, "parentheses are nested more than 50 deep"),
         ("1" + " + 1" * 5_000, "operators and path steps are nested more than 100 deep"),
-        ("'" + "x" * 70_000 + "'", "found 70002 characters, expected 65536 at most"),
+        ("'" + "x" * 70_000 + "'", "found 70002 characters, expected at most 65536"),
     ],
 )
 def test_compile_errors(expression: str, reason: str) -> None:

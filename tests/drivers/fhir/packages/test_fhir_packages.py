@@ -111,7 +111,7 @@ def test_profile_project_is_read_recursively(tmp_path: Path) -> None:
     for path in (project, tmp_path / "project.zip"):
         assert [definition["url"] for definition in read_package(path).definitions] == ["http://x.org/p"]
     (project / "broken.json").write_text('{"resourceType":')
-    with pytest.raises(UnreadablePackage, match=r"broken.json, line 1: found no JSON"):
+    with pytest.raises(UnreadablePackage, match=r"broken.json, line 1: found invalid JSON"):
         read_package(project)
 
 
@@ -149,11 +149,11 @@ def test_missing_parts_are_reported_and_the_rest_is_used(tmp_path: Path) -> None
     [
         (
             {"path": "Patient.name", "min": "1"},
-            "differential.element[0].min: found '1', expected a whole number",
+            "differential.element[0].min: found '1', expected a non-negative integer",
         ),
         (
             {"path": "Patient.name", "type": [{"code": 5}]},
-            "element[0].type[0].code: found 5, expected an address",
+            "element[0].type[0].code: found 5, expected a URI",
         ),
         (
             {"path": "Patient.name", "constraint": {"key": "x"}},
@@ -178,7 +178,7 @@ def test_definition_with_wrong_value_types_is_not_used(
 @pytest.mark.parametrize(
     ("members", "reason"),
     [
-        ({"package/a.json": b'{"a":\n }'}, "package/a.json, line 2: found no JSON"),
+        ({"package/a.json": b'{"a":\n }'}, "package/a.json, line 2: found invalid JSON"),
         ({"../a.json": PROFILE}, "the file '../a.json' has a path outside the package"),
         ({"package/../../a.json": PROFILE}, "the file 'package/../../a.json' has a path outside"),
         ({"/etc/a.json": PROFILE}, "the file '/etc/a.json' has a path outside the package"),

@@ -124,7 +124,7 @@ def test_different_resource_with_same_identifier_is_not_silently_lost() -> None:
             assert await client.send(outgoing(identified(1), 1)) is None
             assert await client.send(outgoing(identified(1), 2)) is None
             rejection = await client.send(outgoing(identified(2), 3))
-            assert "another Observation" in rejection
+            assert "a different Observation" in rejection
             assert "write: update" in rejection
             assert len(server.resources) == 1
 

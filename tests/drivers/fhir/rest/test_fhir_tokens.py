@@ -60,7 +60,7 @@ def verifier(*jwks: dict[str, str]) -> TokenVerifier:
         ({"iss": "https://other.example"}, "another issuer"),
         ({"aud": ["https://other.example"]}, "another audience"),
         ({"exp": NOW_S - 61}, "expired"),
-        ({"exp": "tomorrow"}, "no time"),
+        ({"exp": "tomorrow"}, "not a timestamp"),
         ({"exp": None}, "no expiry time"),
         ({"nbf": NOW_S + 61}, "not valid yet"),
     ],
@@ -94,7 +94,7 @@ def test_only_issuer_key_with_its_algorithm_is_accepted() -> None:
 
 @pytest.mark.parametrize("data", [b"", b"secret", pem(ec.generate_private_key(ec.SECP256R1()))])
 def test_keys_unsupported_by_smart_are_rejected(data: bytes) -> None:
-    with pytest.raises(ValueError, match="expected one"):
+    with pytest.raises(ValueError, match=r"expected (one in PEM|P-384)"):
         read_private_key(data)
 
 
@@ -192,7 +192,8 @@ def test_token_is_renewed_before_expiry_and_never_logged(
             assert [request.headers["authorization"] for request in login.asked] == [
                 "Basic ZyUzQXc6czNjcmV0JTJGJTJCJUMzJUE0"  # both percent-encoded, RFC 6749, 2.3.1
             ] * 2
-            assert {request.headers.get("authorization") for request in server.asked if BASE in request.target} == {
+            requests = [request for request in server.asked if BASE in request.target]
+            assert {request.headers.get("authorization") for request in requests} == {
                 "Bearer T1", "Bearer T2"
             }  # fmt: skip
 

@@ -106,7 +106,7 @@ def test_times(state: Path, query: str, count: int) -> None:
 
 @pytest.mark.parametrize("query", ["agent=x", "date=x", "_page=x", "_page=WzEsMl0", "_count=x"])
 def test_invalid_queries_are_rejected(state: Path, query: str) -> None:
-    with pytest.raises(ValueError, match=r"found no|cannot be"):
+    with pytest.raises(ValueError, match=r"found an invalid|cannot be"):
         read_page(state, query, 0)
 
 
