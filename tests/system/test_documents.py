@@ -110,10 +110,10 @@ def test_failed_destination_can_be_skipped_held_and_restored_from_backup(
     assert not arrived(tmp_path / "lab")
     command(other, "release", "lab")
     until(lambda: len(arrived(tmp_path / "lab")) == 3, "what waited")
-    assert "1 document goes to lab again" in command(other, "retry", "lab")
+    assert "1 document requeued for lab" in command(other, "retry", "lab")
     until(lambda: len(arrived(tmp_path / "lab")) == 4, "what was put aside")
     assert arrived(tmp_path / "lab") == Counter(message("ORM^O01", number) for number in range(4))
-    assert "2 documents go to lab again" in command(
+    assert "2 documents requeued for lab" in command(
         other, "replay", "lab", "--from", "-1h", "--where", "MSH-10=C1", "--where", "MSH-10=C2"
     )
     until(lambda: arrived(tmp_path / "lab")[message("ORM^O01", 2)] == 2, "a replay")

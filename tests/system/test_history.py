@@ -110,7 +110,7 @@ def test_invalid_query_is_rejected_with_a_reason(plant: Plant, make_gateway: Cal
         "tag=a/b&from=now": "expected a time before",
         "tag=a/b&limit=0": "limit: found '0'",
         "tag=a/b&after=x": "after: found 'x'",
-        "tag=a/b&to=now&to=now": "to: found 2 of it",
+        "tag=a/b&to=now&to=now": "to: found 2 values",
         "tag=a/b&step=1": "unknown parameter 'step'",
     }.items():
         response = gateway.get(f"/v1/history?{query}")
@@ -139,4 +139,4 @@ def test_commands_find_the_local_gateway_and_report_unknown_tags(
     assert tag in result.stdout
     assert f"unknown tag 'pump/{tag}x' — did you mean 'pump/{tag}'?" in result.stderr.splitlines()
     assert gateway.stop()[0] == 0
-    assert "no gateway is responding" in tool("explain", f"pump/{tag}").stderr
+    assert "no gateway responds" in tool("explain", f"pump/{tag}").stderr

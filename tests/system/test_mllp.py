@@ -61,7 +61,7 @@ def test_full_queue_withholds_acknowledgements_until_it_drains(
         until(lambda: sender.try_once(message(0, size=600_000)), "the first answer")
         assert sender.try_once(message(1, size=600_000), within_s=0.5) == b""
         sources = gateway.status()["services"]["documents"]["sources"]
-        until(lambda: "wait for lab" in str(gateway.status()["services"]["documents"]), str(sources))
+        until(lambda: "are waiting for lab" in str(gateway.status()["services"]["documents"]), str(sources))
         lab.start()
         release = ["documents", "release", "lab", "--state", str(gateway.state)]  # skip the retry delay
         subprocess.run([sys.executable, "-m", "gateway.cli.main", *release], check=True, capture_output=True)

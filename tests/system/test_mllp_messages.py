@@ -99,7 +99,7 @@ def test_messages_pass_unchanged_and_wireshark_parses_all_output(
     until(lambda: len(lab.messages) == len(messages), "all messages at the laboratory")
     assert lab.messages == messages
     replay = ["journal", "replay", "lab", "--where", "MSH-10=C4", "--state", str(gateway.state)]
-    assert "1 document goes to lab again" in CliRunner().invoke(cli, replay).output
+    assert "1 document requeued for lab" in CliRunner().invoke(cli, replay).output
     until(lambda: lab.messages[len(messages) :] == [message(4)[:-1]], "the message again")
     assert gateway.stop()[0] == 0
 

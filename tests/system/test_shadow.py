@@ -72,7 +72,7 @@ def test_stale_desired_value_requires_confirmation(
         assert "confirm it" in listed
         steps = gateway.get("/v1/explain?tag=d1/sp").json["steps"]
         [explanation] = [step["how"] for step in steps if step["name"] == "shadow"]
-        assert explanation.startswith("shadow/d1: 80 is wanted, wanted ")
+        assert explanation.startswith("shadow/d1: desired value 80, set ")
         gateway.kill()  # after a power cut, the value is still pending and not written
         gateway.start()
         until(

@@ -39,7 +39,7 @@ def test_a_wrong_acl_keeps_the_backlog_and_a_write_only_acl_delivers_it(
         background.at_end.append(listener.close)
         gateway = make_gateway(site(plant, broker.port, username="node"))
         gateway.start()
-        until(lambda: "refuses spBv1.0/north/NDEATH/gw" in str(gateway.get("/healthz").json), "a finding")
+        until(lambda: "rejects spBv1.0/north/NDEATH/gw" in str(gateway.get("/healthz").json), "a finding")
         (uplink,) = gateway.get("/v1/status").json["uplinks"]
         assert uplink["acknowledged_total"] == 0
         rules.write_text(READ_ALL + COMMANDS + WRITE)

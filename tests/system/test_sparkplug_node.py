@@ -199,7 +199,7 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
         until(lambda: "scada" in gateway.uplink()["reason"], "the reason in the status")
         assert (
             gateway.uplink()["reason"]
-            == "waits for primary host scada, which has not reported that it is online"
+            == "waiting for primary host scada, which has not reported that it is online"
         )
         until(lambda: gateway.uplink()["backlog"] > 40, "a backlog")
         assert host.follow() == []
@@ -210,7 +210,7 @@ def test_values_wait_for_primary_host_and_survive_host_and_broker_outages(
         delivered = gateway.uplink()["acknowledged_total"]
         until(lambda: gateway.uplink()["acknowledged_total"] > delivered + 40, "data to nobody")
         host.mqtt.publish(STATE, {"online": False, "timestamp": 5}, retain=True)
-        offline = "waits for primary host scada, which is offline"
+        offline = "waiting for primary host scada, which is offline"
         until(lambda: gateway.uplink()["reason"] == offline, "the node to leave, and to come again")
         host.mqtt.subscribed.clear()
         host.mqtt.client.subscribe("spBv1.0/#", 1)
