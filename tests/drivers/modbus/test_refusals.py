@@ -12,5 +12,5 @@ from drivers.modbus.wire.pdu import Table
 def test_unsupported_table_suggests_the_sibling_table(table: Table, other: str) -> None:
     message = read_refused(1, table)
     assert message.startswith("exception 1 (illegal function")
-    assert f"; {other} in the tag's at" in message
+    assert f"; use {other} in the tag's at" in message
     assert ";" not in read_refused(4, table), "nothing in the configuration helps against that"

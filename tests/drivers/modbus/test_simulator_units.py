@@ -170,7 +170,7 @@ def test_holes_are_rejected_unless_filled() -> None:
 def test_two_devices_with_one_unit_are_rejected() -> None:
     template = "{host: '10.0.0.%d', unit: 1, tags: {a: {at: 'hr:0', type: uint16}}}"
     devices = devices_of(f"devices:\n  p: {template % 1}\n  q: {template % 2}\n")
-    with pytest.raises(ConfigError, match="found unit 1 as p and as q, expected one device per unit"):
+    with pytest.raises(ConfigError, match="found unit 1 for both p and q, expected one device per unit"):
         make_units(devices, seed=0, start_ns=0, second=lambda: 0.0)
 
 

@@ -174,11 +174,11 @@ def test_exception_response_rejects_the_write_with_its_meaning(code: int) -> Non
 @pytest.mark.parametrize(
     ("device", "tag", "value", "way_out"),
     [
-        ("", "at: 'hr:0', type: uint16", 1, "write_function: multiple"),
-        ("write_function: multiple,", "at: 'hr:0', type: uint16", 1, "write_function: auto"),
+        ("", "at: 'hr:0', type: uint16", 1, "set write_function: multiple"),
+        ("write_function: multiple,", "at: 'hr:0', type: uint16", 1, "set write_function: auto"),
         ("", "at: 'hr:0', type: uint32", 1, ""),  # there is no other function for two registers
-        ("", "at: 'co:0'", True, "write_function: multiple"),
-        ("bit_write: mask,", "at: 'hr:4', bit: 3", True, "bit_write: rmw"),
+        ("", "at: 'co:0'", True, "set write_function: multiple"),
+        ("bit_write: mask,", "at: 'hr:4', bit: 3", True, "set bit_write: rmw"),
     ],
 )
 def test_illegal_function_suggests_an_alternative_setting(

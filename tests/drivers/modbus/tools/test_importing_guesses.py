@@ -69,7 +69,7 @@ def test_each_guessed_row_has_a_remark_a_comment_and_a_count(tmp_path: Path) -> 
         ("Decimals", "Float,1", None, "does not scale a float"),
         ("Resolution", "Float,0.1", None, "precision of the float"),
         ("Decimals", "U16,2", 0.01, "fixed-point"),
-        ("Decimals,Factor", "U16,1,0.01", 0.01, "the factor 0.01 alone"),
+        ("Decimals,Factor", "U16,1,0.01", 0.01, "only the factor 0.01 scales"),
         ("Decimals,Factor", "U16,1,0.1", 0.1, ""),
         ("Factor", "Float,0.001", 0.001, ""),
     ],
@@ -101,7 +101,7 @@ def test_the_export_of_a_heat_pump(types: tuple[str, ...]) -> None:
 def test_a_function_column_is_never_dropped_silently() -> None:
     text = "Name,Function,Address,Type\na,{},0,U16\n"
     assert tags_of(text.format("4.0"))["a"]["at"] == "ir:0"
-    assert lines_with(read(text.format("4E+00").encode(), "list.csv"), "'Function' is not known") == [1]
+    assert lines_with(read(text.format("4E+00").encode(), "list.csv"), "unknown column 'Function'") == [1]
 
 
 def sensor(structure: str, swap: str = "none") -> Draft:

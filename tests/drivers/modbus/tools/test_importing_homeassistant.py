@@ -60,8 +60,10 @@ def test_packages_includes_secrets_and_merge_keys_are_followed(home: Path) -> No
     assert said_of(draft, home) == [
         "sensors.yaml:2:3: 'Lost' is skipped: its slave is unknown",
         "sensors.yaml:2:16: 'Lost': slave is '!secret nope', expected a number",
-        "sensors.yaml:2:23: secret 'nope' not found in any secrets.yaml in the file's directory or "
-        "its parents",
+        (
+            "sensors.yaml:2:23: secret 'nope' not found in any secrets.yaml in the file's directory or "
+            "its parents"
+        ),
     ]
 
 

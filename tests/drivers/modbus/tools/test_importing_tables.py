@@ -173,8 +173,8 @@ def test_vendor_register_list_is_imported_correctly(text: str, tags: dict[str, d
         ("x,1.00E+04,uint16,1,V", "which a spreadsheet has converted to scientific notation"),
         ("x,2026-01-02,uint16,1,V", "found '2026-01-02'"),
         ("x,40003-40004,uint16,1,V", "found 2 registers for type 'uint16'"),
-        ("x,40003,uint16,10%,V", "found '10%' as 'Scale'"),
-        ("x,40003,uint16,see note,V", "found 'see note' as 'Scale'"),
+        ("x,40003,uint16,10%,V", "found '10%' in column 'Scale'"),
+        ("x,40003,uint16,see note,V", "found 'see note' in column 'Scale'"),
         ("x,40003,uint16,0.01,0.1V", "delete one"),
         ("x,40003,uint16,1,V 0.1 approx", "found unit 'V 0.1 approx'"),
         ("x,40003,uint16,1,V,extra", "it has 6 cells but the header has 5"),
@@ -473,7 +473,7 @@ def test_distant_cell_does_not_exhaust_memory() -> None:
 
 @pytest.mark.parametrize("data", [b"PK\x03\x04", b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1" + b"x" * 600])
 def test_damaged_workbook_is_rejected(data: bytes) -> None:
-    with pytest.raises(ConfigError, match=r"found a (damaged )?workbook"):
+    with pytest.raises(ConfigError, match=r"found (a damaged|an unreadable) workbook"):
         read(data, "list.xlsx")
 
 

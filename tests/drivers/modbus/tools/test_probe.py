@@ -225,7 +225,7 @@ def test_a_pymodbus_server_with_holes_is_probed_and_scanned(tmp_path: Path) -> N
         assert done.returncode == 0, done.stdout + done.stderr
         assert "< 3 registers 000b 000c 000d" in done.stdout
         rejected = run("probe", "--host", host, "1", "hr:3", columns=200)
-        assert (rejected.returncode, "refused: exception 2" in rejected.stdout) == (1, True)
+        assert (rejected.returncode, "rejected: exception 2" in rejected.stdout) == (1, True)
         ranges = ("hr:0-400", "ir:0-400", "co:0-100", "di:0-100")
         options = [argument for address_range in ranges for argument in ("--range", address_range)]
         site = tmp_path / "gateway.yaml"

@@ -84,8 +84,8 @@ def test_mbpoll_reads_and_writes_a_file_of_templates_over_tcp(map_file: str) -> 
         assert re.search(r"\[0\]:\s+77.5", mbpoll("-a", "1", "-r", "0", "-t", "4:float", *tcp))
         assert running.tell("fault exception,unit=2,code=6") == "fault 1: kind=exception,unit=2,code=6"
         assert "busy" in mbpoll("-a", "2", "-r", "0", "-t", "3", *tcp).lower()
-        assert running.tell("faults") == "1: kind=exception,unit=2,code=6 (struck 1)"
-        assert running.tell("clear 1") == "1 gone"
+        assert running.tell("faults") == "1: kind=exception,unit=2,code=6 (injected 1)"
+        assert running.tell("clear 1") == "1 cleared"
         assert re.search(r"\[0\]:", mbpoll("-a", "2", "-r", "0", "-t", "3", *tcp))
 
 
@@ -275,12 +275,12 @@ def test_the_table_fits_the_terminal(width: int) -> None:
     text = "\n".join(lines)
     for expected in (
         "3 requests",
-        "unit 2 write register 0 = 0001 → refused: exception 2",
-        "→ no response",
+        "unit 2 write register 0 = 0001 → rejected: exception 2",
+        "→ no respon",  # truncated at 80 columns
         " > fault dro",
     ):
         assert expected in text, text
-    assert re.search(r"fault 1 +kind=exception,unit=2,code=4,probability=0.5 +struck 0", text)
+    assert re.search(r"fault 1 +kind=exception,unit=2,code=4,probability=0.5 +injected 0", text)
 
 
 def test_prompt_edits_and_submits_lines() -> None:

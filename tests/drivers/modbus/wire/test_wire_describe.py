@@ -42,9 +42,9 @@ def test_describes_the_examples_of_the_standard(clause: str) -> None:
 @pytest.mark.parametrize(
     ("request_hex", "answer_hex", "words"),
     [
-        ("03 0000 0001", "83 02", "read holding registers refused: exception 2 (illegal data address: "),
+        ("03 0000 0001", "83 02", "read holding registers rejected: exception 2 (illegal data address: "),
         ("03 0000 0001", "83 55", "exception 85 (not defined by the standard"),
-        ("03 0000 0001", "83", "refused, but malformed"),
+        ("03 0000 0001", "83", "rejected, but malformed"),
         ("03 0000 0001", "03 04 0000 0000", "read holding registers, but malformed: 04 00 00 00 00"),
         ("03 0000 0001", "04 02 0000", "response with a different function, read input registers: 02 00 00"),
         ("06 0001 0003", "06 0001 0004", "does not match the request: write register 1 = 0004"),

@@ -131,7 +131,7 @@ def test_arbitrary_request_is_rejected_or_has_a_valid_response_head(data: bytes)
 
 def test_exceptions_have_readable_descriptions() -> None:
     assert pdu.meaning(2) == "exception 2 (illegal data address: the device has no such register or bit)"
-    assert "silent" in pdu.meaning(0x0B)
+    assert "no response from the unit" in pdu.meaning(0x0B)
     assert pdu.meaning(0x55).startswith("exception 85 (not defined by the standard")
     for code in ExceptionCode:
         assert "not defined" not in pdu.meaning(code)
@@ -193,11 +193,11 @@ def test_endless_identification_is_detected() -> None:
 @pytest.mark.parametrize(
     ("request_hex", "answer_hex", "fault"),
     [
-        ("0C", "0C 07 0000 0108 0121 20 00", "found byte count 7 before 8 bytes"),
+        ("0C", "0C 07 0000 0108 0121 20 00", "found byte count 7 followed by 8 bytes"),
         ("0C", "0C 05 0000 0108 01", "byte count 5"),
         ("0C", "0C 47" + 71 * "00", "byte count 71"),
         ("11", "11 00", "server id"),
-        ("11", "11 02 FF", "found byte count 2 before 1"),
+        ("11", "11 02 FF", "found byte count 2 followed by 1"),
         ("14 07 06 0004 0001 0002", "14 06 05 07 0DFE 0020", "expected 05 06"),
         ("14 07 06 0004 0001 0002", "14 06 03 06 0DFE 0020", "expected 05 06"),
         ("14 07 06 0004 0001 0002", "14 06 05 06 0DFE", "found 4 bytes, expected 6"),
