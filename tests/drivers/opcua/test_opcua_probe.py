@@ -253,7 +253,7 @@ def test_usage_errors_are_reported_before_connecting(words, fault):
 
 
 def test_server_without_usable_endpoint_is_reported():
-    with pytest.raises(GatewayError, match="only none"):
+    with pytest.raises(GatewayError, match="no suitable endpoint; the server offers: none"):
         choose([], server_identity(), mode=None)
 
 

@@ -349,7 +349,7 @@ def test_unsupported_or_malformed_request_returns_status(server, caplog):
             handle,
         )
     assert read(client) == 21.5
-    rejections = [record for record in caplog.records if "refused" in record.message]
+    rejections = [record for record in caplog.records if "client rejected" in record.message]
     assert len(rejections) == 2  # one per status code, however often it occurs
     server.pass_time(3_601)
     client = server.connect()

@@ -45,7 +45,7 @@ def test_unsupported_figure_is_config_fault_with_remedy():
         assert (free.value, free.quality) == (900, q.GOOD)
         assert lowest.quality == count.quality == q.BAD | q.CONFIG_FAULT
         assert lowest.reason == (
-            "boiler: VxWorks 7 cannot tell heap:main.lowest_free here; it offers free, largest_free, size. "
+            "boiler: VxWorks 7 cannot report heap:main.lowest_free here; it offers free, largest_free, size. "
             "Remove the tag"
         )
         assert count.reason == (

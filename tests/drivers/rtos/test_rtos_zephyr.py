@@ -217,6 +217,8 @@ def test_firmware_update_command_waits_for_restart_condition(tmp_path, make_gate
         assert value("boiler/version") == "0.0.0"
         assert write(gateway, 30, "speed", "mixer")[0] == "sent"
         until(
-            lambda: value("boiler/update") == "version 3.0.0 stays", "the update is confirmed", within_s=120
+            lambda: value("boiler/update") == "version 3.0.0 confirmed",
+            "the update is confirmed",
+            within_s=120,
         )
         until(lambda: value("boiler/version") == "3.0.0", "the new firmware runs")

@@ -111,7 +111,7 @@ def test_explain_shows_node_and_server_value(tmp_path):
         ("float", "Good, 2027-01-15T08:00:00Z", 21.5),
     ]
     assert (value, quality) == (21.5, 0)
-    with pytest.raises(ValueError, match="expected a single DataValue"):
+    with pytest.raises(ValueError, match="expected a DataValue"):
         read_steps(parts, "press-1", "temp", b"\xff")
     (step,) = write_steps(parts, "press-1", "temp", 5.0, b"".join(octets))
     assert (step.how, step.value) == ("nsu=urn:acme:press;s=Temp, as float", 5.0)
@@ -129,7 +129,7 @@ def test_concurrent_attempts_create_one_certificate(tmp_path):
     ("keys", "expected"),
     [
         ('at: "/Press/*/Temp"', "`match: /Press/*/Temp` on the device"),
-        ("at: /P/Start, call: [value]", "write: {} beside it"),
+        ("at: /P/Start, call: [value]", "write: {} as well"),
         ("at: /P/Start, call: [1], write: {}", "type: bool"),
         ("at: /P/Start, call: values, write: {}", "type: structure"),
         ("at: /P/Start, call: 5, write: {}", "such as [value, 5]"),

@@ -33,7 +33,7 @@ def test_command_calls_method_and_returns_outputs(tmp_path):
             await client.until(lambda: client.value("short") == (None, "bad/config-fault"))
             (device,) = client.driver.report(0).devices
             assert device.reason == (
-                "short: /Press/Start: call has 1 argument, the method takes speed (double), stage (int16)"
+                "short: /Press/Start: call has 1 argument, but the method takes speed (double), stage (int16)"
             )
             result = await client.write("start", 40.0)
             assert (result.outcome, result.value) == (Outcome.SENT, [80.0, "running"])

@@ -55,7 +55,7 @@ async def check_types_and_writes(client: ReadingClient) -> None:
         "d/clamped": (3.0, "good"),
     }
     (device,) = client.driver.report(0).devices
-    assert device.reason == "wrong: it is a BOOLEAN: type: bool"
+    assert device.reason == "wrong: the server's type is BOOLEAN: set type: bool"
     assert (await client.write("count", 12)).outcome is Outcome.VERIFIED
     rejected = await client.write("count", 40_000)
     assert rejected.reason == "the value is out of range for the server's type INT16: -32768 to 32767"

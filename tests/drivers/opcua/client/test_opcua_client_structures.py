@@ -60,8 +60,12 @@ def test_read_value_can_be_modified_and_written_back(tmp_path):
 
 
 REFUSED = [
-    ("pump", {"Speed": 1}, "without Mode, Limits, Counts, Since: Pump has Speed (double), Name (string)"),
-    ("pump", PUMP | {"Pace": 1}, "found Pace: Pump has Speed (double)"),
+    (
+        "pump",
+        {"Speed": 1},
+        "missing field Mode, Limits, Counts, Since: Pump has Speed (double), Name (string)",
+    ),
+    ("pump", PUMP | {"Pace": 1}, "unknown field Pace: Pump has Speed (double)"),
     (
         "pump",
         PUMP | {"Counts": [1, 70000]},

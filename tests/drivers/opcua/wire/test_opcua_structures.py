@@ -164,7 +164,7 @@ def test_nesting_depth_is_limited():
         ("c1 02 00 00 00 01 01 01 00 00 00 03 00 00 00", "array of 2 values does not match its dimensions"),
         ("80 01 00 00 00", "array of type Null"),
         ("11 06 00 00", "unknown NodeId encoding 0x6"),
-        ("01 01 01", "has 7 octets, 6 expected"),
+        ("01 01 01", "has 7 bytes, expected 6"),
         ("0b 00", "unpack_from"),
         ("0e 00", "16-char"),
     ],
