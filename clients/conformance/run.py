@@ -248,10 +248,10 @@ class Case:
             time.sleep(0.2)
 
 
-def content_of(start: int, size: int) -> bytes:
+def content_of(begin: int, size: int) -> bytes:
     """Return `size` bytes of test content: consecutive 4-byte big-endian integers."""
     count = (size + 3) // 4
-    return struct.pack(f">{count}I", *range(start, start + count))[:size]
+    return struct.pack(f">{count}I", *range(begin, begin + count))[:size]
 
 
 def summary(listing: eg.Listing) -> Any:

@@ -116,7 +116,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
         description = f"function {request[0]:02d}: {request_words(request)}"
         steps.append(Step(name=name, how=description, value=_hex(request)))
     if target.verify_within_ns:
-        description = f"until the written value is read back, for at most {target.verify_within_ns / 1e9:g} s"
+        description = f"until it matches the written value, at most {target.verify_within_ns / 1e9:g} s"
         steps.append(Step(name="read back", how=description))
     return steps
 

@@ -142,4 +142,4 @@ def test_the_dialog_shows_the_exact_value_and_limits(open_page: Callable[..., An
     page.goto("tags/oven/big")
     assert "Allowed: 1000001 to 1234567" in page.text_content("#write")
     response = console.client("otto")("POST", "commands/oven/big", {"value": 1234568})
-    assert response.json["reason"].endswith("is above the maximum of 1234567")
+    assert response.json["reason"].endswith("is above 1234567, the maximum")

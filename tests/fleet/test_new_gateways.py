@@ -14,7 +14,7 @@ from gateway.fleet.rollout import ManifestReference
 from gateway.fleet.trust.configurations import make_decryption_key, open_configuration, pack_configuration
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 
-NOTHING = "configuration site 2 does not include the gateway new"
+NOTHING = "configuration site 2 has nothing for the gateway new"
 OTHER_KEY = (
     "the configuration is not encrypted for new with its current key. If the gateway has rejoined the fleet"
 )

@@ -188,6 +188,6 @@ def _configuration_of(manifest: Manifest, gateway: str) -> Piece:
     piece = manifest.configurations.get(gateway, manifest.configuration)
     if piece is None:
         raise UpdateRefused(
-            f"{manifest.kind} {manifest.name} {manifest.version} does not include the gateway {gateway}"
+            f"{manifest.kind} {manifest.name} {manifest.version} has nothing for the gateway {gateway}"
         )
     return piece

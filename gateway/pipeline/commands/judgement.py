@@ -137,9 +137,9 @@ def _objection_to_value(writable: Writable, value: Value) -> str:
     low = max((limit for limit in (writable.low, point.low) if limit is not None), default=None)
     high = min((limit for limit in (writable.high, point.high) if limit is not None), default=None)
     if low is not None and value < low:
-        return f"{value}{unit} is below the minimum of {exact(low)}{unit}"
+        return f"{value}{unit} is below {exact(low)}{unit}, the minimum"
     if high is not None and value > high:
-        return f"{value}{unit} is above the maximum of {exact(high)}{unit}"
+        return f"{value}{unit} is above {exact(high)}{unit}, the maximum"
     return ""
 
 

@@ -193,7 +193,8 @@ class DocumentTranslator:
         if patient is None and not self.spec.needs_patient:
             return dict.fromkeys(PATIENT_FIELDS, ABSENT)
         if patient is None:
-            raise ValueError("patient: expected a patient assigned to the device at that time")
+            # The `refused:` cases of released maps quote this text.
+            raise ValueError("patient: expected somebody to whom the device was assigned at that time")
         return {field: getattr(patient, attribute) or ABSENT for field, attribute in PATIENT_FIELDS.items()}
 
     @staticmethod

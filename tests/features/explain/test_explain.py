@@ -147,7 +147,7 @@ def test_write_is_traced_to_its_requests_and_nothing_is_sent(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        (("pump/flow", "--write", "601"), "601.0 l/h is above the maximum of 600 l/h"),
+        (("pump/flow", "--write", "601"), "601.0 l/h is above 600 l/h"),
         (("pump/speed", "--write", "1"), "read-only"),
         (("pump/lamp", "--write", "true"), "this write depends on hr:6, which has not been read yet"),
         (("pump/power", "--write", "5"), "depends on hr:12, which has not been read yet"),

@@ -150,7 +150,7 @@ def test_a_configuration_needs_the_gateways_own_piece(gateway):
     specific, common = Piece.of(b"own"), Piece.of(b"common")
     manifest = Manifest(kind="configuration", name="site", version="1", configurations={"pump-1": specific})
     assert needed_pieces(manifest, "pump-1", gateway.store, gateway.source) == (specific,)
-    with pytest.raises(UpdateRefused, match="configuration site 1 does not include the gateway pump-2"):
+    with pytest.raises(UpdateRefused, match="configuration site 1 has nothing for the gateway pump-2"):
         needed_pieces(manifest, "pump-2", gateway.store, gateway.source)
     assert needed_pieces(
         replace(manifest, configuration=common), "pump-2", gateway.store, gateway.source

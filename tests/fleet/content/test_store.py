@@ -160,7 +160,7 @@ def test_collect_removes_unused_files_and_never_retained_ones(gateway, old, new)
 
 def test_existing_folder_is_not_written_into(gateway, old):
     existing = make_folder(gateway.folder / "taken", {"bin": "../elsewhere"})
-    with pytest.raises(UpdateRefused, match=r"cannot write .*taken"):
+    with pytest.raises(UpdateRefused, match="taken cannot be written"):
         gateway.store.link(gateway.store.tree(old.tree), existing)
     assert files_in(existing) == {"bin": "../elsewhere"}
 

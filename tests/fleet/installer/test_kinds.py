@@ -51,7 +51,7 @@ def test_encrypted_configuration_installs_only_on_its_own_gateway(site: Simulate
     files = {"gateway.yaml": configuration(devices=MORE)}
     key = site.member.encryption_key
     other = site.install("configuration", "plant", "1", files, encrypt_for={"gw2": key})
-    assert other.reason == "configuration plant 1 does not include the gateway gw"
+    assert other.reason == "configuration plant 1 has nothing for the gateway gw"
     assert site.install("configuration", "plant", "2", files, encrypt_for={"gw": key}).phase == "kept"
 
 

@@ -51,8 +51,8 @@ def test_section_is_converted_to_server_settings(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "fault"),
     [
-        ("https://pager", "pager", "gateway.yaml:10:.*expected an address such as"),
-        ("example/", "example:99999/", "gateway.yaml:10:.*expected an address such as"),
+        ("https://pager", "pager", "gateway.yaml:10:.*expected a URL such as"),
+        ("example/", "example:99999/", "gateway.yaml:10:.*expected a URL such as"),
         ("hook.secret", "none.secret", "gateway.yaml:10:.*none.secret"),
     ],
 )

@@ -57,7 +57,7 @@ def site(publisher: Engineer) -> Engineer:
 def test_a_gateway_that_joins_later_gets_the_same_roll_out(site):
     assert "omitted: pump-2" in site.run(f"{DEPLOY} 1")
     before = offer(site)
-    assert "does not include" in why_not_included(before.manifest, "pump-2", "")
+    assert "has nothing for" in why_not_included(before.manifest, "pump-2", "")
     key, _ = join(site, "pump-2")
 
     assert "Extended configuration site 1 to pump-2." in site.run(EXTEND)
@@ -75,7 +75,7 @@ def test_a_gateway_that_joins_later_gets_the_same_roll_out(site):
 def test_changed_key_is_rejected_until_it_is_accepted(site):
     site.run(f"{DEPLOY} 1")
     key, public = join(site, "pump-1")
-    assert "current key" in why_not_included(offer(site).manifest, "pump-1", public)
+    assert "present key" in why_not_included(offer(site).manifest, "pump-1", public)
     for command in (f"add repo configuration site {OPTIONS} --version 2", f"{DEPLOY} 2", EXTEND):
         assert f"pump-1: found the encryption key {public[:32]}" in site.refusal(command)
     assert "--accept-key: found 'pump1'" in site.refusal(f"{EXTEND} --accept-key pump1")

@@ -327,7 +327,7 @@ def test_a_roll_out_waits_for_its_approver_and_other_groups_do_not(hospital, mon
 
     assert Path("look/hospital/maps/meters/2/any/io.yaml").read_bytes() == MAP
     assert output.splitlines()[1:-2] == [
-        "group-hospital, version 3 of 2027-03-01, valid until 2029-02-28:",
+        "group-hospital, version 3 dated 2027-03-01, valid until 2029-02-28:",
         "  - roll-out 2: maps meters 1.4",
         "  + roll-out 3: maps meters 2, by ben on 2027-03-01",
         "      installs at any time of day",

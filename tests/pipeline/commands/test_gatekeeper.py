@@ -71,8 +71,8 @@ def test_writing_zero_and_false_works() -> None:
         ("level", None, "p1/level: found None, expected a value of type int"),
         ("name", b"x", "p1/name: found b'x', expected a value of type string"),
         ("sp", float("nan"), "p1/sp: found nan, expected a finite number"),
-        ("sp", 2000.5, "p1/sp: 2000.5 rpm is above the maximum of 2000 rpm"),
-        ("sp", -1, "p1/sp: -1 rpm is below the minimum of 0 rpm"),
+        ("sp", 2000.5, "p1/sp: 2000.5 rpm is above 2000 rpm, the maximum"),
+        ("sp", -1, "p1/sp: -1 rpm is below 0 rpm, the minimum"),
     ],
 )
 def test_invalid_write_is_rejected_with_its_reason(tag: str, value: Value, reason: str) -> None:

@@ -139,7 +139,7 @@ def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> 
         ("PUT", "d/raw", {"do": "substitute", "value": "x"}, "of type bytes, which cannot be substituted"),
         ("PUT", "d/t", {"do": "block", "for": "soon"}, "for: found 'soon'"),
         ("PUT", "d/t", {"do": "paint"}, "do: found 'paint', expected substitute, block or inhibit"),
-        ("PUT", "d/t", {"do": "block", "why": "x" * 201}, "why: found 201 characters, expected 200"),
+        ("PUT", "d/t", {"do": "block", "why": "x" * 201}, "why: found 201 characters, expected at most 200"),
         ("PUT", "t", {"do": "block"}, "found the tag 't', expected device/tag"),
         ("DELETE", "d/t", {}, "d/t has no manual override"),
         ("DELETE", "*/*", {}, "no manual overrides are active"),

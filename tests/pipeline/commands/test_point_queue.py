@@ -191,7 +191,7 @@ def test_reloaded_limits_apply_to_queued_commands() -> None:
         plant.configure(high=21)
         results = await pending
         assert [result.outcome for result in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
-        assert results[2].reason == "p1/every: 22 is above the maximum of 21"
+        assert results[2].reason == "p1/every: 22 is above 21, the maximum"
 
     assert played(script).written == [20, 21]
 

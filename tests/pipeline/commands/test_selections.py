@@ -128,7 +128,7 @@ def test_selection_is_validated_like_a_command_and_its_rejection_is_audited() ->
         assert (
             await plant.select("pv", 1)
         ).reason == "p1/pv is read-only: it has no `write:` in the configuration"
-        assert "above the maximum of 2000" in (await plant.select(value=2500.0)).reason
+        assert "above 2000" in (await plant.select(value=2500.0)).reason
         plant.offline = "no answer"
         assert (await plant.select()).reason == "p1 is offline: no answer"
         assert not plant.route.selected

@@ -43,7 +43,7 @@ def test_invalid_value_is_a_permanent_rejection_and_offline_a_transient_one() ->
     site = Site()
     rejected = carry(site, value=2500.0)
     assert (rejected.outcome, rejected.is_passing) == (Outcome.REJECTED, False)
-    assert "above the maximum of 2000" in rejected.reason
+    assert "above 2000" in rejected.reason
     site.offline = "no answer"
     rejected = carry(site)
     assert (rejected.reason, rejected.is_passing) == ("p1 is offline: no answer", True)

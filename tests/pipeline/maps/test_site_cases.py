@@ -72,7 +72,7 @@ def test_sample_site_cases_pass_and_cover_every_rule(site: Path) -> None:
         "message: {topic: a/pump/mode/set, payload: auto}, refused: not JSON",
         "message: {topic: a/pump/mode/set, payload: {v: auto}}, written: {pump/mode: 1}",
         "message: {topic: c/pump/flow/set, payload: {v: 60}}, written: {pump/flow: 1}",
-        "SET: '601'}, refused: is above the maximum of 600",
+        "SET: '601'}, refused: is above 600",
         "message: {topic: a/pump/speed/set, payload: '6'}, refused: read-only",
         "message: {topic: d/pump/speed/set, payload: '6'}, refused: no device of this gateway",
     ],
@@ -99,7 +99,7 @@ def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
         ("SET: '60'}, written: {pump/flow: 2}", ["- pump/flow: 2", "+ pump/flow: 1"]),
         ("SET: '60'}, sent: ['06 0002 0002']", ["- 06 00 02 00 02", "+ 06 00 02 00 01"]),
         ("SET: '60'}, refused: too much", ["- refused: too much", "+ pump/flow: 1"]),
-        ("SET: '601'}, refused: read-only", ["- refused: read-only", "is above the maximum of 600"]),
+        ("SET: '601'}, refused: read-only", ["- refused: read-only", "is above 600"]),
         ("SET: '601'}, written: {pump/flow: 10}", ["- pump/flow: 10", "+ refused: "]),
     ],
 )  # fmt: skip
@@ -193,7 +193,7 @@ commands: [{uplink: cloud, topic: "a/{device}/{tag}/set"}]
     cases = (
         "given: {pump/voltage: 110.5}, expect: {a/pump/voltage: {v: 110.5}}",
         "message: {topic: a/pump/setpoint/set, payload: '20'}, written: {pump/setpoint: 20}",
-        "message: {topic: a/pump/setpoint/set, payload: '51'}, refused: above the maximum of 50",
+        "message: {topic: a/pump/setpoint/set, payload: '51'}, refused: above 50",
         "given: {pump: {1301: [1]}}, expect: {}",
     )
     done = run(tmp_path, *cases, site=site)

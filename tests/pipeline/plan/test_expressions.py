@@ -87,7 +87,7 @@ def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: Va
         ),
         (
             "type: int16, expr: value * value, write: {expr: value ** 0.5}",
-            "returns a number, expected an integer",
+            "converts 'value' to an integer",
         ),
         ("type: int16, expr: value * value, write: {expr: prev}", "found the name 'prev'"),
         ("type: int16, write: {expr: value}", "found expr in write without expr on the tag"),

@@ -48,7 +48,7 @@ def test_patient_data_is_withheld_while_the_audit_log_cannot_be_written(tmp_path
     assert (confirmed.code, seen.code, hidden.code) == (200, 200, 503)
     assert b"4711" in seen.body
     assert b"4711" not in hidden.body
-    assert b"cannot write the audit log" in hidden.body
+    assert b"the audit log cannot be written" in hidden.body
     (file,) = (tmp_path / "audit").glob("patients-*")
     assert [line.split(b'"did":"')[1].split(b'"')[0] for line in file.read_bytes().splitlines()] == [
         b"confirm",
