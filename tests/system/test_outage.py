@@ -416,7 +416,7 @@ def test_rejected_credentials_are_logged_once_and_nothing_is_lost(
         status = gateway.uplink()
         assert status["state"] != "up"
         assert "not authorized" in status["reason"].lower()
-        assert gateway.log.count("broker rejected the connection") == 1
+        assert gateway.log.count("broker rejected the connection; buffering") == 1
         assert gateway.log.count(" link=broker") == 1, gateway.log  # down, once
         assert until(lambda: gateway.uplink()["backlog"] > 20, "values kept")
         set_password(passwords, "gw", "new")

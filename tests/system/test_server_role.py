@@ -146,7 +146,7 @@ def test_writes_become_commands_and_report_their_outcome(
     assert [(record["target"], record.get("value"), record["outcome"]) for record in rejected][:2] == [
         ("d1/sp", 4000, "rejected"), ("d1/far", None, "rejected"),
     ]  # fmt: skip
-    assert "4000 is above the maximum of 3000" in rejected[0]["reason"]
+    assert "4000 is above 3000" in rejected[0]["reason"]
     assert {record["issuer"] for record in [*gateway.audit(), *rejected]} == {"hmi:127.0.0.1"}
     assert all(record["outcome"] != "verified" for record in gateway.audit() if record["value"] == 7), (
         "it was gone"
