@@ -27,7 +27,7 @@ def validate_command() -> click.Command:
         "validate",
         callback=_validate,
         params=[
-            click.Argument(["words"], nargs=-1, required=True, metavar="[KIND] FILE..."),
+            click.Argument(["arguments"], nargs=-1, required=True, metavar="[KIND] FILE..."),
             click.Option(
                 ["--package", "packages"],
                 multiple=True,

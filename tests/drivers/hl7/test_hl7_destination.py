@@ -141,11 +141,11 @@ def test_ack_with_wrong_control_id_is_distinguished_from_no_ack() -> None:
     async def work() -> None:
         async with receiving(other) as lab, destination(lab.port, timeout="100ms", copies=1) as sender:
             with pytest.raises(
-                TimeoutError, match=r"no acknowledgement within 0.1 s, but 1 for another control id"
+                TimeoutError, match=r"no acknowledgement within 0.1 s, but 1 arrived for another control ID"
             ):
                 await sender.send(outgoing(message(1)))
             with pytest.raises(
-                HoldQueue, match=r"did not acknowledge 1 copies .*, but 1 for another control id"
+                HoldQueue, match=r"did not acknowledge 1 copies .*, but 1 arrived for another control ID"
             ):
                 await sender.send(outgoing(message(1)))
 

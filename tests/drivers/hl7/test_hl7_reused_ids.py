@@ -76,6 +76,6 @@ def test_constant_id_does_not_stall_after_ca_or_lose_rejections() -> None:
             results.append(await opened(sender, data, 4))
             assert not any(result.done() for result in results)
             callers[0].answer(data, "AE")
-            assert all("same control id" in str(reason) for reason in await asyncio.gather(*results))
+            assert all("same control ID" in str(reason) for reason in await asyncio.gather(*results))
 
     asyncio.run(work())

@@ -57,7 +57,7 @@ def test_valid_message_passes_with_any_line_end_and_framing(end: bytes, frame: t
         (["PID|1||||||19701301"], ["2 PID-7: found '19701301', expected a time such as 20260131"]),
         (["PID|1||||||31.01.1970"], ["2 PID-7: found '31.01.1970', expected a time"]),
         (["PID|1||||||20230229"], ["2 PID-7: found '20230229', expected a time"]),
-        (["PID|x"], ["2 PID-1: found 'x', expected a whole number from 0 to 9999"]),
+        (["PID|x"], ["2 PID-1: found 'x', expected an integer from 0 to 9999"]),
         (
             ["OBX|1|NM|K||4,1"],
             ["2 OBX-5: found '4,1', expected a number such as 4.1 (NM, according to OBX-2)"],

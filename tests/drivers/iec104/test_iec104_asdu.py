@@ -124,7 +124,7 @@ def test_any_bytes_can_be_described(octets: bytes) -> None:
 @pytest.mark.parametrize(
     ("octets", "fault"),
     [
-        ("01 01 03 00 01", "ASDU: found 5 octets, expected 6 at least"),
+        ("01 01 03 00 01", "ASDU: found 5 octets, expected at least 6"),
         ("01 01 03 00 01 00 0a 00 00", "M_SP_NA_1: found 3 octets of objects, expected 4 for 1 of them"),
         ("01 02 03 00 01 00 0a 00 00 01", "M_SP_NA_1: found 4 octets of objects, expected 8 for 2 of them"),
         ("01 01 03 00 01 00 0a 00 00 01 01", "found 5 octets of objects, expected 4"),
@@ -195,7 +195,7 @@ def test_sizes_are_checked() -> None:
             Sizes(**invalid)
     with pytest.raises(LocalProtocolError, match=r"originator 1, expected 0\.\.0"):
         Codec(Sizes(cause=1)).encode(Asdu(1, 3, 1, (1,), ((1,),), originator=1))
-    with pytest.raises(RemoteProtocolError, match="70 octets, expected 64 at most"):
+    with pytest.raises(RemoteProtocolError, match="70 octets, expected at most 64"):
         Codec(Sizes(asdu=64)).decode(bytes(70))
 
 

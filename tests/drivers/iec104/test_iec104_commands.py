@@ -145,7 +145,7 @@ def test_lost_link_is_reported_immediately() -> None:
         rig.station.network.is_listening = False
         rig.station.network.wire.reset()
         result = await running
-        assert told(result) == (Outcome.UNKNOWN, "sent, the link went down before the answer")
+        assert told(result) == (Outcome.UNKNOWN, "sent, the link went down before the response arrived")
         retry = await rig.command("breaker", 1)
         assert retry.outcome is Outcome.REJECTED
         assert retry.reason.startswith("link line is down: ")

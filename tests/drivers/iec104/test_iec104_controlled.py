@@ -393,8 +393,7 @@ def test_second_unnamed_control_centre_cannot_take_over_events(
 
     served(tmp_path, work)
     (record,) = [record for record in caplog.records if "second control centre" in record.message]
-    # of `extra`
-    assert (record.client, record.has_it) == ("10.0.0.6", "10.0.0.5")  # type: ignore[attr-defined]
+    assert (record.client, record.has_it) == ("10.0.0.6", "10.0.0.5")  # type: ignore[attr-defined]  # of `extra`
 
 
 def test_cyclic_and_background_transmission(tmp_path: Path) -> None:
@@ -536,7 +535,6 @@ def test_malformed_asdu_does_not_end_the_connection(
         assert not master.is_cut
 
     served(tmp_path, work)
-    logged = [record for record in caplog.records if "cannot be understood" in record.message]
+    logged = [record for record in caplog.records if "cannot parse frame" in record.message]
     assert len(logged) == (type_id != 200)  # an unknown type gets a response instead
-    # of `extra`
-    assert all(bytes.fromhex(body).hex(" ") in record.octets for record in logged)  # type: ignore[attr-defined]
+    assert all(bytes.fromhex(body).hex(" ") in record.octets for record in logged)  # type: ignore[attr-defined]  # of `extra`

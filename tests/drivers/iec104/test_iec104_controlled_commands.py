@@ -119,7 +119,7 @@ def test_old_commands_are_rejected(tmp_path: Path, caplog: pytest.LogCaptureFixt
         reasons = [
             record.reason for record in caplog.records if "time-tagged command rejected" in record.message
         ]
-        assert reasons == ["it is 11 s old, `command_age` allows 10 s"], "once a minute"
+        assert reasons == ["the timestamp is 11 s old, `command_age` allows 10 s"], "once a minute"
         site.clock.synchronised = True
         await asyncio.sleep(61)
         site.clock.synchronised = False

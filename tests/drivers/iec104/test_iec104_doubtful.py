@@ -51,7 +51,7 @@ def test_undecodable_asdu_affects_only_its_own_points(
         assert rig.station.peer.session.in_flight == 0, "it is acknowledged"
 
     driven(site(), script, station=with_values)
-    (record,) = words(caplog, "cannot be understood")
+    (record,) = words(caplog, "cannot parse frame")
     assert record.reason.startswith(reason)  # type: ignore[attr-defined]  # of `extra`, as below
     assert wrong.raw is not None
     assert wrong.raw.hex(" ") in record.octets  # type: ignore[attr-defined]  # of `extra`
@@ -69,7 +69,7 @@ def test_reinterrogation_happens_at_most_every_ten_minutes(caplog: pytest.LogCap
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")
 
     driven(site(), script, station=with_values)
-    assert len(words(caplog, "cannot be understood")) <= 30
+    assert len(words(caplog, "cannot parse frame")) <= 30
 
 
 def test_undecodable_asdu_does_not_confirm_a_command() -> None:
@@ -132,8 +132,7 @@ def refused(asdu: Asdu) -> list[Asdu]:
 def test_incomplete_interrogation_does_not_mark_points_missing(answer: object) -> None:
     async def script(rig: Rig) -> None:
         await started(rig)
-        # by name
-        rig.station.answers = lambda asdu: answer(asdu) if asdu.type_id == TypeId.C_IC_NA_1 else []  # type: ignore[operator]
+        rig.station.answers = lambda asdu: answer(asdu) if asdu.type_id == TypeId.C_IC_NA_1 else []  # type: ignore[operator]  # by name
         await asyncio.sleep(3700)
         assert len(rig.station.asked) > 1
         assert rig.shown.points["rtu/voltage"] == (230.5, "good")

@@ -287,8 +287,7 @@ def test_type_mismatch_makes_tag_bad(caplog: pytest.LogCaptureFixture) -> None:
 
     driven(site(), script)
     (record,) = [record for record in caplog.records if "does not match the tag" in record.message]
-    # of `extra`
-    assert (record.found, record.expected) == ("M_ME_NB_1", "float")  # type: ignore[attr-defined]
+    assert (record.found, record.expected) == ("M_ME_NB_1", "float")  # type: ignore[attr-defined]  # of `extra`
 
 
 def test_unmapped_objects_and_stations_are_logged_and_acknowledged(

@@ -193,7 +193,7 @@ def test_a_flood_ends_the_connection_before_it_fills_the_memory() -> None:
     ("octets", "reason"),
     [
         (b"\x16\x00", "expected it to start with 68"),
-        (b"\x68\x03\x01\x00\x00", "found length 3, expected 4 at least"),
+        (b"\x68\x03\x01\x00\x00", "found length 3, expected at least 4"),
         (i_frame(9, 0, b"\x01\x00\x03\x00\x03\x00"), "N(S): found 9, expected 2"),
         (i_frame(2, 9, b"\x01\x00\x03\x00\x03\x00"), "N(R): found 9"),
         (b"\x68\x04\x07\x00\x00\x00", "found STARTDT_ACT from the controlled station"),

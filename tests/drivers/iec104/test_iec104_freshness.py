@@ -38,7 +38,9 @@ def test_link_is_not_up_until_interrogation_succeeds() -> None:
         await asyncio.sleep(5)
         assert state(rig).startswith("connecting")
         await asyncio.sleep(60)
-        assert state(rig).startswith("down: connected, but no station sends values: interrogation: no conf")
+        assert state(rig).startswith(
+            "down: connected, but no station sends values: interrogation: timed out waiting for conf"
+        )
         rig.station.answers = lambda asdu: [confirmation(asdu, negative=True)]
         await asyncio.sleep(60)
         assert state(rig).startswith("down")

@@ -60,7 +60,7 @@ def said(*arguments: str) -> str:
         ("--host h --cert /x test", "--cert: found cert with transport: tcp, expected no cert"),
         ("--host h send 7", "send: found 7 after it, expected a file number and a file"),
         ("--host h send 7 /none", "send: cannot read /none: No such file"),
-        ("--host h send 7 /dev/null", "file 7 of station 1, 0 octets: this changes the device; --yes"),
+        ("--host h send 7 /dev/null", "file 7 of station 1, 0 octets: this changes the device; pass --yes"),
         ("test", "expected DIR LINK ACTION"),
     ],
 )

@@ -77,7 +77,7 @@ def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, ty
         ("tag", "at: 2, type: C_SC_NA_1", "found C_SC_NA_1, which is a command type, expected write: with "
         "this type"),
         ("tag", "at: 2, type: counter, write: {}", "found write for counter, expected no write"),
-        ("tag", "at: 2, type: float, write: {type: M_ME_NC_1}", "found M_ME_NC_1, expected a type"),
+        ("tag", "at: 2, type: float, write: {type: M_ME_NC_1}", "found M_ME_NC_1, expected a command type"),
         ("tag", "at: 2, type: float, write: {type: C_SC_NA_1}", "found C_SC_NA_1, which writes bool"),
         ("tag", "at: 2, type: float, write: {pulse: short}", "found pulse for float, expected no pulse"),
         ("tag", "at: 2, type: double, write: {pulse: short, qualifier: 3}", "found qualifier and pulse"),
@@ -156,7 +156,7 @@ def test_device_map_cases_pass_and_fail(tmp_path: Path) -> None:
     path = tmp_path / "bay.yaml"
     path.write_text(BAY)
     good = CliRunner().invoke(cli, ["test-maps", str(path)])
-    assert (good.exit_code, "2 cases, none wrong" in good.output) == (0, True), good.output
+    assert (good.exit_code, "2 cases, none failed" in good.output) == (0, True), good.output
     path.write_text(BAY.replace("00 01]", "00 02]").replace('"02"', '"01"'))
     failed = CliRunner().invoke(cli, ["test-maps", str(path)])
     assert failed.exit_code == 1

@@ -75,8 +75,7 @@ class Keeper(Station):
         if self.carrier is peer:
             self.carrier = None
         if peer.session.state is not State.DISCONNECTED:
-            # `Lost` comes last
-            unconfirmed = [token for token in peer.session.lost(0)[-1].unconfirmed if isinstance(token, int)]  # type: ignore[union-attr]
+            unconfirmed = [token for token in peer.session.lost(0)[-1].unconfirmed if isinstance(token, int)]  # type: ignore[union-attr]  # `Lost` comes last
             self.doubtful.update(unconfirmed)
 
     def _send(self, peer: Peer, number: int) -> None:

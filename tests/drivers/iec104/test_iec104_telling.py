@@ -55,8 +55,7 @@ def told(types: tuple[str, ...], *batches: dict[str, Any]) -> tuple[list[Asdu], 
         built = Batch(layout=layout, received_ns=TIME_NS, **batch)
         position = (1, number)
         encoder.add(
-            # only told of acknowledgements
-            Entry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False)  # type: ignore[arg-type]
+            Entry(box, after=(1, 0), position=position, batch=built, stream="", is_historical=False)  # type: ignore[arg-type]  # only told of acknowledgements
         )
     encoder.close()
     while (pending := encoder.take()) is not None:
@@ -71,8 +70,7 @@ def test_entries_share_an_asdu_and_are_acknowledged_with_it() -> None:
     for number in range(1, 41):
         batch = Batch(layout=layout, values=(float(number),), received_ns=TIME_NS + number * 10**6)
         encoder.add(
-            # as above
-            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]
+            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]  # as above
         )
     encoder.close()
     first, second, third = (encoder.take() for _ in range(3))
@@ -98,8 +96,7 @@ def test_a_threshold_never_hides_a_quality_or_the_loss_of_a_value() -> None:
     for number, (value, quality) in enumerate(values, 1):
         batch = Batch(layout=layout, values=(value,), quality=quality, received_ns=TIME_NS)
         encoder.add(
-            # as above
-            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]
+            Entry(box, after=(1, 0), position=(1, number), batch=batch, stream="", is_historical=False)  # type: ignore[arg-type]  # as above
         )
     encoder.close()
     pending = encoder.take()
@@ -158,6 +155,5 @@ def test_unexposed_layout_is_acknowledged_immediately() -> None:
     layout, _ = layout_of("float")
     box, encoder = Box(), EventEncoder(objects_of=lambda _: {}, codec=Codec(), zone=Zone(), returns={})
     batch = Batch(layout=layout, values=(1.0,), received_ns=1)
-    # as above
-    encoder.add(Entry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True))  # type: ignore[arg-type]
+    encoder.add(Entry(box, after=(1, 0), position=(1, 9), batch=batch, stream="", is_historical=True))  # type: ignore[arg-type]  # as above
     assert (box.done, len(encoder)) == ([9], 0)

@@ -29,8 +29,7 @@ def said(**keys: Any) -> list[str]:
 
 
 def test_the_types_are_those_of_the_codec() -> None:
-    # a Literal
-    assert set(TypeName.__args__) == {kind.value for kind in DataType} == set(TYPES)  # type: ignore[attr-defined]
+    assert set(TypeName.__args__) == {kind.value for kind in DataType} == set(TYPES)  # type: ignore[attr-defined]  # a Literal
 
 
 @pytest.mark.parametrize("name", sorted(TYPES))

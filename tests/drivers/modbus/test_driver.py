@@ -405,8 +405,7 @@ def test_crashed_driver_restarts_and_reads_everything(where: str) -> None:
                 await asyncio.sleep(1)
                 rig.shown.fault = None
             else:
-                # a fault of ours
-                rig.driver.scanning.schedule.due = None  # type: ignore[assignment,method-assign]
+                rig.driver.scanning.schedule.due = None  # type: ignore[assignment,method-assign]  # a fault of ours
             await asyncio.sleep(1)
             crashes = dict(supervisor.crashes)
             assert crashes["link plc"] in {1, 2}

@@ -145,7 +145,7 @@ def test_snomed_codes_come_from_user_package(tmp_path: Path) -> None:
     asthma, appendectomy, unknown = condition("195967001"), condition("80146002"), condition("1")
     validator = brought(tmp_path, OWN, DISEASES, CODES)
     assert said(asthma, validator) == []
-    assert said(appendectomy, validator) == [("Condition.code", f"'80146002' of {SNOMED}")]
+    assert said(appendectomy, validator) == [("Condition.code", f"'80146002' from {SNOMED}")]
     assert ("Condition.code.coding[0].code", "'1'") in said(unknown, validator)
     (tmp_path / "2.json").unlink()
     without = brought(tmp_path, OWN, DISEASES)
@@ -157,7 +157,7 @@ def test_complete_value_set_expansion_is_used(tmp_path: Path) -> None:
     contains = [{"system": SNOMED, "code": "195967001"}]
     expanded = {**DISEASES, "expansion": {"timestamp": "2026-01-31", "total": 1, "contains": contains}}
     validator = brought(tmp_path, OWN, expanded)
-    assert ("Condition.code", f"'80146002' of {SNOMED}") in said(condition("80146002"), validator)
+    assert ("Condition.code", f"'80146002' from {SNOMED}") in said(condition("80146002"), validator)
     page = {**expanded, "expansion": {**expanded["expansion"], "total": 200}}
     assert not [
         finding

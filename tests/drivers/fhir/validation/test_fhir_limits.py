@@ -33,12 +33,12 @@ def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
         (
             nested(b'"a":{', b'"b":1', b"}", 100_000),
             "JSON with too many levels of nesting",
-            "100 at most",
+            "at most 100",
         ),
         (
             nested(b'"extension":[{"url":"http://x",', b'"valueString":"x"', b"}]", 150),
             "too many levels of nesting",
-            "100 at most",
+            "at most 100",
         ),
         (
             nested(b'"managingOrganization":{"identifier":{"assigner":{', b'"display":"x"', b"}}}", 1)
@@ -47,20 +47,20 @@ def nested(start: bytes, inner: bytes, end: bytes, levels: int) -> bytes:
                 b'"display":"x"', b'"assigner":{"identifier":{' * 99 + b'"value":"x"' + b"}}" * 99 + b"}"
             ),
             "too many levels of nesting",
-            "100 at most",
+            "at most 100",
         ),
         (
             PATIENT + b'"name":[' + b",".join([b'{"use":"x"}'] * 20_000) + b"]}",
             "more than 1000 findings",
-            "1000 at",
+            "at most 1000",
         ),
         (
             PATIENT + b'"name":[' + b",".join([b"7"] * 1_000_000) + b"]}",
             "more than 1000 findings",
-            "1000 at most",
+            "at most 1000",
         ),
-        ((PATIENT + b'"gender":"x"}\n') * 20_000, "more than 1000 findings", "1000 at most"),
-        (PATIENT + b'"id":"' + b"a" * (64 * 1024 * 1024) + b'"}', "67108898 bytes", "67108864 at most"),
+        ((PATIENT + b'"gender":"x"}\n') * 20_000, "more than 1000 findings", "at most 1000"),
+        (PATIENT + b'"id":"' + b"a" * (64 * 1024 * 1024) + b'"}', "67108898 bytes", "at most 67108864"),
     ],
 )
 def test_the_limit_is_named(data: bytes, found: str, expected: str) -> None:

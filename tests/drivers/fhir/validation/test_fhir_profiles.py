@@ -202,7 +202,7 @@ def test_reference_target_is_validated_in_its_own_context() -> None:
     bundle = {"resourceType": "Bundle", "type": "collection", "entry": entries}
     examination = Validator(Definitions([custom, adult]), profiles=[URL]).examine(bundle)
     assert [finding for finding in examination.faults if not finding.is_warning] == []
-    reason = ("rule own-1", "of the function mystery(), which is not known here")
+    reason = ("rule own-1", "it cannot be evaluated: unknown function mystery()")
     assert path_of(examination.unchecked[reason].steps) == "Bundle.entry[1].resource"
 
 
@@ -286,7 +286,7 @@ def test_one_coding_of_the_value_set_is_enough() -> None:
     assert ("codes of http://example.org/own", "this code system is not available") in examination.unchecked
     assert found(
         custom, {**patient, "maritalStatus": {"coding": [{**member, "code": "seealso"}]}}, codes
-    ) == ["Patient.maritalStatus: found 'seealso' of http://hl7.org/fhir/link-type"]
+    ) == ["Patient.maritalStatus: found 'seealso' from http://hl7.org/fhir/link-type"]
     other = profile(
         "Patient", {"id": "Patient.maritalStatus", "binding": {**required, "valueSet": f"{URL}/codes|2"}}
     )
@@ -386,4 +386,4 @@ def test_a_rule_that_cannot_be_decided_is_not_checked() -> None:
     findings = validate(json.dumps(patient).encode()).findings
     (unchecked,) = [finding for finding in findings if finding.not_checked]
     assert (unchecked.place, unchecked.found) == ("Patient.name[0].period", "rule per-1")
-    assert unchecked.expected.startswith("of values whose precision")
+    assert unchecked.expected.startswith("it cannot be evaluated: the precision or units")

@@ -58,11 +58,11 @@ def test_each_error_is_reported_with_its_path(elements: dict[str, Any], expected
     ("data", "found"),
     [
         (b"", "column 1: found an empty file"),
-        (b'{"resourceType": "Patient",\n "id": }', "column 8: found no JSON"),
-        (b"[]", ": found other JSON"),
+        (b'{"resourceType": "Patient",\n "id": }', "column 8: found invalid JSON"),
+        (b"[]", ": found JSON that is not an object"),
         (b"{}", "resourceType: found nothing"),
         (b'{"resourceType": "Patient", "id": "a", "id": "b"}', "Patient.id: found 'id' twice"),
-        (b"MSH|^~\\&|", "column 1: found no JSON"),
+        (b"MSH|^~\\&|", "column 1: found invalid JSON"),
         (b"[" * 100_000, ": found JSON with too many levels of nesting"),
     ],
 )

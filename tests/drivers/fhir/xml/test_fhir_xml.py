@@ -172,7 +172,7 @@ def test_invalid_values_are_kept_for_validation() -> None:
     ("xml", "line", "place", "found"),
     [
         (f'<Patient {FHIR}>\n<birthDate value="2000"/>\n<active value="true"/></Patient>', 3, "Patient",
-         "active behind birthDate"),
+         "active after birthDate"),
         (f'<Patient {FHIR}>\n<active>true</active></Patient>', 2, "Patient.active", "the text 'true'"),
         (f'<Patient {FHIR}>\n<name/><name>\n<family text="x"/></name></Patient>', 3, "Patient.name[1].family",
          "the attribute 'text'"),
@@ -202,7 +202,7 @@ def test_xml_specific_errors_are_reported(xml: str, line: int, place: str, found
         (f"<Patient {FHIR}>&nbsp;</Patient>".encode(), "found invalid XML (undefined entity)"),
         (
             f"<Patient {FHIR}>{'<extension>' * 100_000}".encode(),
-            "found too many levels of nesting, expected 100 at most",
+            "found too many levels of nesting, expected at most 100",
         ),
     ],
 )
@@ -224,8 +224,8 @@ def test_unreadable_xml_is_reported(xml: bytes, reason: str) -> None:
             {"gender": "a\x00"},
             "Patient.gender: found a control character, expected characters that are allowed in XML",
         ),
-        ({"text": {"div": "<div>&nbsp;</div>"}}, "Patient.text.div: found no XHTML: undefined entity"),
-        ({"text": {"div": "</div><script>"}}, "Patient.text.div: found no XHTML"),
+        ({"text": {"div": "<div>&nbsp;</div>"}}, "Patient.text.div: found invalid XHTML: undefined entity"),
+        ({"text": {"div": "</div><script>"}}, "Patient.text.div: found invalid XHTML"),
         ({"contained": [{}]}, "Patient.contained[0]: found a NoneType, expected a type such as Patient"),
     ],
 )

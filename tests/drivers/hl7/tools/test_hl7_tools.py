@@ -94,7 +94,7 @@ def test_ack_timeout_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[s
     file = tmp_path / "order.hl7"
     file.write_bytes(message(1))
     code, output, _ = probed(silent, file, capsys)
-    assert (code, output[-1]) == (1, "  no answer: within 0.3 s")
+    assert (code, output[-1]) == (1, "  no acknowledgement: timed out after 0.3 s")
 
 
 def test_a_file_without_a_message(tmp_path: Path) -> None:

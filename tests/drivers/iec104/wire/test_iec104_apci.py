@@ -39,7 +39,7 @@ def test_sequence_numbers_and_data_round_trip(send: int, receive: int, asdu: byt
     [
         ("00", "frame: found 00, expected it to start with 68"),  # iec104-dissect packet 7
         ("0168", "found 01 68"),  # iec104-dissect packet 9
-        ("6803436a", "found length 3, expected 4 at least"),
+        ("6803436a", "found length 3, expected at least 4"),
     ],
 )
 def test_invalid_frame_raises_remote_protocol_error(octets: str, fault: str) -> None:

@@ -324,7 +324,7 @@ def test_nothing_is_acknowledged_before_the_owner_says_so() -> None:
     assert went_out(session) == ["S, acknowledges 3"]
     session.acknowledge(2, 2)  # a late acknowledgement of an older frame
     assert went_out(session) == []
-    with pytest.raises(LocalProtocolError, match="found 6, expected 5 at most"):
+    with pytest.raises(LocalProtocolError, match="found 6, expected at most 5"):
         session.acknowledge(6, 2)
 
 
@@ -482,7 +482,7 @@ def test_malformed_asdu_does_not_affect_others(gathers: bool) -> None:
     assert [(event.number, event.fault, event.octets) for event in events] == [
         (1, "", b""),
         (2, "M_SP_NA_1: found 0 octets of objects, expected 4 for 1 of them", empty),
-        (3, "ASDU: found 0 octets, expected 6 at least", b""),
+        (3, "ASDU: found 0 octets, expected at least 6", b""),
         (4, "", b""),
     ]
     assert (events[1].asdu.type_id, events[1].asdu.common_address) == (1, 1)
