@@ -27,7 +27,7 @@ def validate_command() -> click.Command:
         "validate",
         callback=_validate,
         params=[
-            click.Argument(["arguments"], nargs=-1, required=True, metavar="[KIND] FILE..."),
+            click.Argument(["words"], nargs=-1, required=True, metavar="[KIND] FILE..."),
             click.Option(
                 ["--package", "packages"],
                 multiple=True,
@@ -50,11 +50,11 @@ def validate_command() -> click.Command:
     )
 
 
-def _validate(arguments: Sequence[str], packages: Sequence[Path], profiles: Sequence[str]) -> None:
+def _validate(words: Sequence[str], packages: Sequence[Path], profiles: Sequence[str]) -> None:
     from gateway.pipeline.plan.plugins import drivers_with, part_of
 
     kinds = drivers_with("validate")
-    kind, files = (arguments[0], arguments[1:]) if arguments[0] in kinds else ("", arguments)
+    kind, files = (words[0], words[1:]) if words[0] in kinds else ("", words)
     if not files:
         raise click.UsageError(f"found no file after {kind}, expected FILE")
     if not kind and len(files) > 1 and files[0] != _STDIN and not Path(files[0]).exists():

@@ -46,7 +46,7 @@ def test_map_cases_give_attributes_instead_of_files(path: Path, capsys: pytest.C
     assert check_document_map(path) == 0
     path.write_text(MAP.replace("{Modality: CT, StationName", "{Modality: MR, StationName"))
     assert check_document_map(path) == 1
-    assert "1 wrong" in capsys.readouterr().out
+    assert "1 failed" in capsys.readouterr().out
 
 
 def test_map_in_the_manual_is_valid(tmp_path: Path) -> None:

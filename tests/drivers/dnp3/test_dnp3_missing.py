@@ -206,8 +206,7 @@ def test_points_after_object_of_unknown_size_are_read_by_index(
         station.plant.points[30][1][2] = 8.0
         read = station.plant.read
         if not is_named:
-            # for this test
-            station.plant.read = lambda group, *more: [] if group != 60 else read(group, *more)  # type: ignore[method-assign]
+            station.plant.read = lambda group, *more: [] if group != 60 else read(group, *more)  # type: ignore[method-assign]  # for this test
         station.session.restart()
         await asyncio.sleep(10)
         assert rig.shown.points["rtu/level"] == ((8.0, "good") if is_named else (5.0, "uncertain/stale"))

@@ -42,8 +42,7 @@ def test_every_control_produces_a_command_event_with_its_status(tmp_path: Path) 
             centre, other = Centre(site), Centre(site, "10.0.0.6", local=2)
             await centre.start()
             await other.start()
-            # it is there
-            await centre.until(lambda: gateway.hub.image.find("d1", "flag").value is not None)  # type: ignore[union-attr]
+            await centre.until(lambda: gateway.hub.image.find("d1", "flag").value is not None)  # type: ignore[union-attr]  # it is there
             await centre.operate(crob(1, Operation.LATCH_ON))
             await centre.operate(crob(1, Operation.PULSE_ON, trip_close=TripClose.TRIP), select=True)
             await centre.operate(crob(1, Operation.PULSE_OFF))
@@ -58,8 +57,7 @@ def test_every_control_produces_a_command_event_with_its_status(tmp_path: Path) 
             ]
             assert [result.outcome for result in by_others][2] is Outcome.REJECTED
             for master in (centre, other):
-                # bound now
-                await master.until(lambda one=master: len(commands(one, 43)) == 6)  # type: ignore[misc]
+                await master.until(lambda one=master: len(commands(one, 43)) == 6)  # type: ignore[misc]  # bound now
                 assert commands(master, 13) == [
                     (1, 0x80 | Status.SUCCESS),
                     (1, Status.SUCCESS),
@@ -86,8 +84,7 @@ def test_generated_events_survive_a_restart(tmp_path: Path) -> None:
         async with site.serving() as gateway:
             centre = Centre(site)
             await centre.start()
-            # it is there
-            await centre.until(lambda: gateway.hub.image.find("d1", "count").value)  # type: ignore[union-attr]
+            await centre.until(lambda: gateway.hub.image.find("d1", "count").value)  # type: ignore[union-attr]  # it is there
             await centre.ask(requests.disable_unsolicited())
             await centre.ask(requests.freeze())
             await centre.ask(requests.read(codec.everything(21)))

@@ -46,8 +46,7 @@ def test_only_authenticated_master_can_control(tmp_path: Path, caplog: pytest.Lo
                 request = requests.direct_operate(crob(1, Operation.LATCH_OFF))
                 other.session.ask(request, token=other)
                 other.flush()
-                # bound now
-                await other.until(lambda other=other: any(isinstance(e, Failed) for e in other.events))  # type: ignore[misc]
+                await other.until(lambda other=other: any(isinstance(e, Failed) for e in other.events))  # type: ignore[misc]  # bound now
             assert site.plant.registers[1][20] == 1, "nobody else did anything"
             assert site.outstation.exceptions["not authenticated"] > 1
             assert caplog.text.count("master authentication failed") == 1, "whoever tries keys fills no log"

@@ -58,8 +58,7 @@ expose:
 def _journal(layout: Layout, clock: SystemClock) -> Bench:
     """Return a real journal on an in-memory file system."""
     lanes = (Priority.NORMAL, Priority.ALARM)
-    # any clock
-    bench = Bench(FaultyFileSystem(), clock=clock, lanes=lanes, layouts=(layout,))  # type: ignore[arg-type]
+    bench = Bench(FaultyFileSystem(), clock=clock, lanes=lanes, layouts=(layout,))  # type: ignore[arg-type]  # any clock
     for lane in bench.journal._each_lane:
         lane.keeps_history = True
     return bench

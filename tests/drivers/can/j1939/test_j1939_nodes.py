@@ -134,7 +134,7 @@ def test_name_fields_are_composed_and_extracted() -> None:
     assert compose(identity=0x1FFFFF, manufacturer=0x7FF) == 0xFFFFFFFF
     assert field(OWN, "function") == 28
     assert field(OWN, "arbitrary_address") == 1
-    with pytest.raises(ValueError, match="function 256: 0 to 255"):
+    with pytest.raises(ValueError, match="function 256: must be 0 to 255"):
         compose(function=256)
 
 

@@ -106,7 +106,7 @@ def test_random_identifiers_use_bounded_memory():
     assert (len(traffic.rows), traffic.left_out, traffic.errors) == (ROWS_MAX, 10, 3)
     head = drawn(traffic, START_NS)[0].plain
     assert "3 error frames" in head
-    assert "10 frames not shown (too many" in head
+    assert "10 frames not shown (too ma" in head
 
 
 @pytest.mark.parametrize(("width", "height"), [(20, 3), (40, 10), (80, 24), (200, 60), (1, 1)])

@@ -115,8 +115,7 @@ def test_noise_takes_bounded_work_and_memory() -> None:
 
 
 def pair(**values: object) -> tuple[LinkLayer, LinkLayer]:
-    # each test names its own
-    options = LinkSettings(**{"keep_alive_s": 0, **values})  # type: ignore[arg-type]
+    options = LinkSettings(**{"keep_alive_s": 0, **values})  # type: ignore[arg-type]  # each test names its own
     master = LinkLayer(options, from_master=True, local=1, remote=10)
     outstation = LinkLayer(options, from_master=False, local=10, remote=1)
     master.connected(0)

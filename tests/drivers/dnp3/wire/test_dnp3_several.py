@@ -44,8 +44,7 @@ def test_outstations_have_separate_connections_points_and_events(tmp_path: Path)
             first, second = Centre(served), Centre(served, remote=11)
             for master in (first, second):
                 await master.start()
-                # bound now
-                await master.until(lambda one=master: len(one.events_of(22, 0)) > 20)  # type: ignore[misc]
+                await master.until(lambda one=master: len(one.events_of(22, 0)) > 20)  # type: ignore[misc]  # bound now
             assert not first.is_cut, "the other connection is that of the other outstation"
             assert not served.outstation.exceptions["two masters with one address"]
             assert await first.operate(crob(0, Operation.LATCH_ON)) == [Status.SUCCESS]
@@ -79,8 +78,7 @@ def test_one_connection_can_serve_all_outstations(tmp_path: Path) -> None:
                 other.ask(requests.read(codec.everything(10)), token=token)
                 centre.flush()
                 await centre.ask(requests.read(codec.everything(10)))
-                # bound now
-                await centre.until(lambda token=token: token in map(token_of, centre.events))  # type: ignore[misc]
+                await centre.until(lambda token=token: token in map(token_of, centre.events))  # type: ignore[misc]  # bound now
                 centre.cut()
                 assert centre.connect()
             assert {point.index for point in centre.told if point.group == 10} == {0, 5}

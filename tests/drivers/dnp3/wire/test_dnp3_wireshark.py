@@ -71,8 +71,7 @@ def test_wireshark_reads_every_variation_with_the_same_values(tmp_path: Path) ->
         for number, line in enumerate(points(packet)[-len(objects.indexes) :]):
             if key[0] in (50, 51, 52, 12, 80):
                 continue  # compared below, or without a value in its line
-            # \d+ is there
-            assert int(re.match(r"\d+", line)[0]) == objects.indexes[number], key  # type: ignore[index]
+            assert int(re.match(r"\d+", line)[0]) == objects.indexes[number], key  # type: ignore[index]  # \d+ is there
             if "value" in objects.fields:
                 assert re.search(rf"(Value|Count): {objects.column('value')[number]}\b", line), (key, line)
             if "flags" in objects.fields:

@@ -128,8 +128,7 @@ class RecordingSession(Session):
             if since_ns <= now_ns() and begin_ns <= value.source_time_ns < end_ns
         ]
         if not values:
-            # as above
-            return structures.HistoryReadResult(status_code=self.server.status_of_nothing)  # type: ignore[attr-defined]
+            return structures.HistoryReadResult(status_code=self.server.status_of_nothing)  # type: ignore[attr-defined]  # as above
         first = int(node.ContinuationPoint or 0)
         end = first + details.NumValuesPerNode
         self.points -= bool(node.ContinuationPoint)
