@@ -237,7 +237,7 @@ def test_command_reports_file_line_and_field(tmp_path: Path) -> None:
     assert "\x1b" not in done.output
     assert f"{bad}:2: PID-7: found '\\x1b[2J1970', expected a time" in done.output
     assert f"{bad}: 2 errors: ORU^R01, version 2.5, 2 segments" in done.output
-    assert f"{tmp_path}/gone: cannot be read: No such file or directory" in done.output
+    assert f"{tmp_path}/gone: cannot read the file: No such file or directory" in done.output
     done = CliRunner().invoke(cli, ["validate", "hl7", "-"], input=MSH)
     assert done.output == "standard input: no errors: ORU^R01, version 2.5, 1 segment\n"
     unknown_kind = CliRunner().invoke(cli, ["validate", "hl8", str(good)])

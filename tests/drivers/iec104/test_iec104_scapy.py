@@ -38,7 +38,8 @@ def tag(octets: bytes, prefix: str = "") -> dict[str, int]:
     decoded = short or long
     assert decoded is not None
     fields = {
-        f"{prefix}sec_milli": decoded.millisecond, f"{prefix}minutes": decoded.minute, iv: int(decoded.invalid),
+        f"{prefix}sec_milli": decoded.millisecond, f"{prefix}minutes": decoded.minute,
+        iv: int(decoded.invalid),
         f"{prefix}gen": int(decoded.substituted),
     }  # fmt: skip
     if long is not None:

@@ -74,8 +74,8 @@ def faults(folder: Path, link: str = "", device: str = "", tag: str = "at: 2, ty
         ("tag", "at: 1, type: float", "found 1, which a already uses, expected an unused address"),
         ("tag", "at: 2, type: flaot", "found 'flaot', expected single, double"),
         ("tag", "at: 2, type: float, scan: normal", "found scan normal, expected no scan: a station reports"),
-        ("tag", "at: 2, type: C_SC_NA_1", "found C_SC_NA_1, which is a command type, expected write: with "
-        "this type"),
+        ("tag", "at: 2, type: C_SC_NA_1",
+         "found C_SC_NA_1, which is a command type, expected write: with this type"),
         ("tag", "at: 2, type: counter, write: {}", "found write for counter, expected no write"),
         ("tag", "at: 2, type: float, write: {type: M_ME_NC_1}", "found M_ME_NC_1, expected a command type"),
         ("tag", "at: 2, type: float, write: {type: C_SC_NA_1}", "found C_SC_NA_1, which writes bool"),

@@ -59,7 +59,8 @@ def test_valid_resource_has_no_findings(name: str) -> None:
         # elements and types
         ("Patient.brithDate", "1970", "Patient.brithDate", "found 'brithDate', expected an elem"),
         ("Patient.active", "true", "Patient.active", "found 'true', expected true or false"),
-        ("Patient.multipleBirthInteger", 1.5, "Patient.multipleBirthInteger", "found 1.5, expected an integer"),
+        ("Patient.multipleBirthInteger", 1.5, "Patient.multipleBirthInteger",
+         "found 1.5, expected an integer"),
         ("Patient.contact[0].name", "Doe", "Patient.contact[0].name", "found 'Doe', expected an object"),
         ("Patient.birthDate", "1970-02-30", "Patient.birthDate", "found '1970-02-30', expected a date"),
         # choices
@@ -76,7 +77,8 @@ def test_valid_resource_has_no_findings(name: str) -> None:
         ("Patient.maritalStatus.coding[0].code", "Q", "Patient.maritalStatus.coding[0].code", "found 'Q'"),
         ("Patient.maritalStatus.coding[0].code", "married", "Patient.maritalStatus.coding[0].code",
          f"found 'married', expected a code from {TERMS}v3-MaritalStatus (did you mean M?)"),
-        ("Patient.identifier[0].system", "ssn", "Patient.identifier[0].system", "found 'ssn', expected an abs"),
+        ("Patient.identifier[0].system", "ssn", "Patient.identifier[0].system",
+         "found 'ssn', expected an abs"),
         # invariants
         ("Patient.contact[0]", {"gender": "male"}, "Patient.contact[0]", "found a violation of pat-1"),
         # extensions
