@@ -66,7 +66,7 @@ def test_probe_reports_timeouts_and_rejections(tmp_path: Path) -> None:
     with simulator(str(tmp_path), "--listen", "127.0.0.1:0", protocol="dnp3") as running:
         typed = ["probe", "dnp3", "--host", f"127.0.0.1:{running.port}"]
         rejected = CliRunner().invoke(cli, [*typed, "directory"])
-        assert (rejected.exit_code, "refused: NO_FUNCTION" in rejected.output) == (1, True), rejected.output
+        assert (rejected.exit_code, "rejected: NO_FUNCTION" in rejected.output) == (1, True), rejected.output
         timed_out = CliRunner().invoke(cli, [*typed, "--remote", "12", "integrity"])
     assert "outstation 12, polled by master 1: no response within 5 s" in str(timed_out.exception)
 
