@@ -139,7 +139,7 @@ def test_calculated_tag_is_inverted_validated_and_read_back_in_its_unit(rig: Rig
     reply = rig.final("hz", "hz-1")
     rig.await_verified("hz", "hz-1")
     assert rig.written(106)[-1:] == [245]
-    until(lambda: ("verified", 20.5) in [(answer["outcome"], answer.get("v")) for answer in rig.answers("hz", "hz-1")],
+    until(lambda: ("verified", 20.5) in [(r["outcome"], r.get("v")) for r in rig.answers("hz", "hz-1")],
           f"the value read back, after {reply}")  # fmt: skip
     until(lambda: rig.gateway.points()["d1/hz"]["value"] == 20.5, "the value to be read")
     rig.send("hz", {"id": "hz-2", "v": 50.5})
