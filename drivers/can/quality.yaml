@@ -81,7 +81,7 @@ recordings:
 
 tools:
   sniff, record, replay, convert, probe: {status: done, proof: [tests/drivers/can/tools/test_can_tools.py, tests/drivers/can/tools/test_traffic.py]}
-  a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/test_can.py::test_a_set_point_reaches_the_engine_and_a_dead_engine_is_not_believed"]}
+  a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/test_can.py::test_set_point_reaches_engine_and_silent_engine_gets_bad_quality"]}
   ten device maps: {status: done, how: "by their own cases; not tried with devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.

@@ -112,7 +112,11 @@ LAB, PAGER = "destination/lab", "recipient/pager"
         ({FLEET_SERVER: REACHED}, {FLEET_SERVER: FAILED}, ""),
         ({FLEET_SERVER: REACHED}, {FLEET_SERVER: LOST}, "path to the fleet server fails"),
         ({FLEET_SERVER: FAILED}, {FLEET_SERVER: LOST, FLEET_PROXY: REACHED}, ""),
-        ({FLEET_SERVER: FAILED}, {FLEET_SERVER: LOST, FLEET_PROXY: LOST}, "path to the fleet's proxy is failing"),
+        (
+            {FLEET_SERVER: FAILED},
+            {FLEET_SERVER: LOST, FLEET_PROXY: LOST},
+            "path to the fleet's proxy is failing",
+        ),
         ({FLEET_PROXY: FAILED}, {FLEET_PROXY: FAILED}, ""),
         ({}, {FLEET_SERVER: FAILED, FLEET_PROXY: FAILED}, ""),  # an earlier release did not probe them
     ],

@@ -102,7 +102,7 @@ def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make
         )
         server_gateway.start()
         _, log = rig.start("serve", at=server_gateway)
-        until(lambda: "fleet server listening" in log.read_text(), "the fleet server")
+        until(lambda: "the fleet server listens" in log.read_text(), "the fleet server")
         page = rig.console(server_gateway, chromium)
         page.goto("system")
         page.click("a:text('Fleet')")

@@ -331,8 +331,7 @@ def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
     world.run(5000 * MS, until=world.leader)
     machine = leading(world)
     save, saved = machine.save_snapshot, []
-    # stood in for
-    machine.save_snapshot = lambda *given: (saved.append(True), save(*given))  # type: ignore[method-assign]
+    machine.save_snapshot = lambda *given: (saved.append(True), save(*given))  # type: ignore[method-assign]  # stood in for
     for number in range(90):
         ask(world, Put(b"k", b"%d" % number + b"x" * 500))
     world.run(500 * MS)
@@ -341,8 +340,7 @@ def test_the_log_stays_small_however_much_is_written(algorithm: str) -> None:
         assert cluster_machine.node.log.size_bytes < 40_000
     if algorithm == "paxos":
         assert machine.node is not None
-        # of the one algorithm
-        assert machine.node.members[GROUP].strategy._slots.base > 50  # type: ignore[attr-defined]
+        assert machine.node.members[GROUP].strategy._slots.base > 50  # type: ignore[attr-defined]  # of the one algorithm
     assert 2 <= len(saved) <= 30
 
 

@@ -62,8 +62,7 @@ class Listener:
                     return self.heard[start - 1]
             return None
 
-        # truthy is not None
-        return until(find_match, description, within_s=within_s)  # type: ignore[return-value]
+        return until(find_match, description, within_s=within_s)  # type: ignore[return-value]  # truthy is not None
 
     def close(self) -> None:
         """Disconnect."""

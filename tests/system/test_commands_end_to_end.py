@@ -367,7 +367,7 @@ def test_oversized_payload_is_rejected_without_disconnecting(own: Callable[..., 
     rig.send("plain", {"id": "next", "v": 7})
     assert rig.final("plain", "next")["outcome"] == "sent"
     assert rig.written(101) == [7]
-    assert rig.gateway.log.count("link is open") <= 2, "one to the device and one to the broker"
+    assert rig.gateway.log.count("link is up") <= 2, "one to the device and one to the broker"
 
 
 def test_command_interrupted_by_kill_is_unknown_and_not_repeated(

@@ -146,8 +146,7 @@ def stays_live(gateway: Gateway, wire: Wire, plant: Plant, listener: PahoListene
         return any((message.json["v"].get("count") or 0) > read[topic] for message in listener.on(topic)[-3:])
 
     for topic in read:
-        # bound now
-        until(lambda topic=topic: is_later(topic), f"live values on {topic}")  # type: ignore[misc]
+        until(lambda topic=topic: is_later(topic), f"live values on {topic}")  # type: ignore[misc]  # bound now
     journal = gateway.status()["journal"]
     assert journal["state"] == "live_only"
     assert "Input/output error" in journal["reason"]

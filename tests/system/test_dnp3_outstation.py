@@ -155,8 +155,7 @@ def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Maste
     assert [entry["summary"] for entry in client.said if entry.get("done") == "deadband"] == ["SUCCESS"]
     for word, value in {0x4080: 4.0, 0x40C0: 6.0, 0x40E0: 7.0, 0x4120: 10.0}.items():
         plant.setpoints[1, 102] = word
-        # bound now
-        until(lambda value=value: gateway.points()["d1/level"]["value"] == value, "it is read")  # type: ignore[misc]
+        until(lambda value=value: gateway.points()["d1/level"]["value"] == value, "it is read")  # type: ignore[misc]  # bound now
     until(lambda: client.values("Analog", 0, is_event=True)[-1] == 10, "the last move is large")
     reported = [value for value in client.values("Analog", 0, is_event=True) if value > 3.5]
     assert reported == [4, 7, 10], "the first after it was written, then only moves of more than 2"
@@ -235,8 +234,7 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
     masters = [Dnp3Master(gateway.server_port(), outstation=number) for number in (10, 11)]
     try:
         for client in masters:
-            # bound now
-            until(lambda found=client: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")  # type: ignore[misc]
+            until(lambda found=client: found.has_done("ENABLE_UNSOLICITED"), "opendnp3 has started up")  # type: ignore[misc]  # bound now
         first, second = masters
         assert second.order("sbo crob 0 3")["points"] == [[0, "SUCCESS", "SUCCESS"]]
         assert plant.setpoints[1, 10_001] == 1
@@ -356,8 +354,7 @@ def test_committed_events_reach_both_masters_despite_sigkill(
         for client, committed in zip(masters, on_disk.values(), strict=True):
             assert committed
             newest = max(committed)
-            # bound now
-            until(lambda found=client, newest=newest: newest in counts_of(found), "the last one", within_s=60)  # type: ignore[misc]
+            until(lambda found=client, newest=newest: newest in counts_of(found), "the last one", within_s=60)  # type: ignore[misc]  # bound now
             assert committed <= set(counts_of(client))
         counts = counts_of(masters[0])
         for end, next_end in itertools.pairwise([*ends, len(counts)]):
@@ -375,5 +372,4 @@ def until_more(masters: list[Dnp3Master], count: int) -> None:
     """Wait until every master has received `count` new events."""
     end = max([max(counts_of(client), default=0) for client in masters]) + count
     for client in masters:
-        # as above
-        until(lambda found=client: max(counts_of(found), default=0) >= end, "events", within_s=30)  # type: ignore[misc]
+        until(lambda found=client: max(counts_of(found), default=0) >= end, "events", within_s=30)  # type: ignore[misc]  # as above

@@ -137,8 +137,7 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
             else:
                 gateway.start()
             received_count = len(listener.heard)
-            # a default is bound now
-            until(lambda heard=received_count: len(listener.heard) > heard + 20 * DEVICES, "values after it")  # type: ignore[misc]
+            until(lambda heard=received_count: len(listener.heard) > heard + 20 * DEVICES, "values after it")  # type: ignore[misc]  # a default is bound now
         assert gateway.stop()[0] == 0
         assert plant.accepted == 1
         for unit, served in plant.counts.items():

@@ -128,7 +128,7 @@ class AgentProcess:
             _log.warning("agent cannot start yet", extra={"reason": self._absence})
             return None
         facts = {"gateway": identity.gateway, "group": identity.group, "server": identity.url or "none"}
-        _log.info("agent started", extra=facts)
+        _log.info("the agent runs", extra=facts)
         return agent
 
     def _file_marks(self) -> list[tuple[int, int] | None]:

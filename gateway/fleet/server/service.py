@@ -131,7 +131,7 @@ class FleetServer:
         except OSError as error:
             raise FleetError(f"cannot listen on {address}: {error.strerror or error}") from error
         self._address = str(Address(address.host, port))
-        _log.info("fleet server listening", extra={"address": self._address})
+        _log.info("the fleet server listens", extra={"address": self._address})
 
     async def _start_stream(self, address: Address, exit_stack: AsyncExitStack) -> None:
         try:

@@ -220,7 +220,7 @@ def test_content_that_no_member_has_is_reported(site):
     async def go():
         async with site.reached(), site.cache() as cache:
             await until(lambda: cache.is_fresh)
-            with pytest.raises(NoAnswer, match="no reachable member has the content"):
+            with pytest.raises(NoAnswer, match="no reachable member has an intact copy"):
                 await cache.files.have(FileReference("a" * 64, 10))
         async with site.cache() as cache:
             reference = await new(cache, b"x")

@@ -101,8 +101,7 @@ def polled(
     async def main() -> None:
         wire.network.install()
         driver = make_driver(parts, sink=Shown(), clock=LoopClock())
-        # a Final
-        driver.session = LineClientSession(mode=Mode.RTU, timing=wire.timing)  # type: ignore[misc,assignment]
+        driver.session = LineClientSession(mode=Mode.RTU, timing=wire.timing)  # type: ignore[misc,assignment]  # a Final
         driver._queue._session = driver.session  # type: ignore[misc]  # as above
         task = asyncio.get_running_loop().create_task(driver.run())
         if commands is not None:

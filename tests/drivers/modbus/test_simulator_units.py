@@ -69,8 +69,7 @@ def test_numbers_of_every_type_vary_within_their_range(kind: str, more: str) -> 
     if "range" in more:
         assert all(3 <= value <= 7 for value in values)  # type: ignore[operator]  # numbers
     if "kWh" in more and kind not in {"int8", "uint8", "float16"} and "8" not in kind:
-        # as above
-        falls = sum(after < before for before, after in pairwise(values))  # type: ignore[operator]
+        falls = sum(after < before for before, after in pairwise(values))  # type: ignore[operator]  # as above
         assert falls <= 2, "a counter grows, and wraps seldom"
 
 

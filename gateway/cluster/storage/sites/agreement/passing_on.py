@@ -292,7 +292,7 @@ class PassingOn:
                     return passed
                 reason = passed.answer.error
                 await asyncio.sleep(AGAIN_S)
-        text = f"{reason}, and {'it may be written still' if is_sent else 'nothing was written'}"
+        text = f"{reason}, and {'the write may still be applied' if is_sent else 'nothing was written'}"
         return Passed(WriteAnswer(is_done=False, error=text, is_sure=not is_sent))
 
     def digest(self, key: bytes) -> bytes:
