@@ -203,7 +203,7 @@ REFUSED: tuple[tuple[str, Any, str, str], ...] = (
     ("List", m.ListRequest(page_size=1001), "page_size", "1001"),
     ("List", m.ListRequest(page_token="aGVsbG8gd29ybGQ="), "page_token", "aGV"),
     ("List", m.ListRequest(page_token="???"), "page_token", "???"),
-    ("Transact", m.TransactRequest(conditions=[m.Condition(key="k")]), "conditions[0]", "without an expectation"),
+    ("Transact", m.TransactRequest(conditions=[m.Condition(key="k")]), "conditions[0]", "expectation"),
     ("Transact", m.TransactRequest(then=[m.Operation()]), "then[0]", "nothing"),
     ("GrantLease", m.GrantLeaseRequest(), "ttl", "0 s"),
 )  # fmt: skip

@@ -47,7 +47,8 @@ def test_result_survives_a_round_trip_through_fhir() -> None:
 @pytest.mark.parametrize(
     ("before", "after", "said"),
     [
-        ("value:    {at: OBX-5,", "value:    {at: OBX-0,", "found 'OBX-0', expected a field path such as PID-5.1"),
+        ("value:    {at: OBX-5,", "value:    {at: OBX-0,", ("found 'OBX-0', expected a field path such "
+        "as PID-5.1")),
         ("type: hl7v2", "type: hl7", "found documents of type 'hl7', expected json, hl7v2, fhir, dicom (did"),
         ('code.coding[0].code: "{code}"', 'code.coding[0].code: "{cod}"', "found no field 'cod', expected"),
         ("      resourceType: Observation\n", "", ("found no resourceType, expected it among the fields "
