@@ -47,7 +47,7 @@ def test_command_is_shown_as_the_requests_it_would_send() -> None:
     steps = write_steps(PARTS, "rtu", "trip", True, None)
     assert [step.name for step in steps] == ["select", "operate"]
     assert steps[0].value == "c0 03 0c 01 17 01 02 03 01 64 00 00 00 64 00 00 00 00"
-    with pytest.raises(ValueError, match="is not writable"):
+    with pytest.raises(ValueError, match="found the read-only tag"):
         write_steps(PARTS, "rtu", "voltage", 1, None)
 
 

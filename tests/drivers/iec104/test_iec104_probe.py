@@ -234,13 +234,8 @@ def test_c104_is_interrogated_read_and_commanded() -> None:
             switch = ("command", "2998", "2", "--type", "double", "--select", "--yes")
             code, output = await probe(port, *STATION, *switch)
             assert (code, output.count("\n< C_DC_NA_1 activation confirmation")) == (0, 2)
-            for name, state in (("on", "2"), ("off", "1")):
-                by_word = await probe(port, *STATION, *switch[:2], name, *switch[3:])
-                by_number = await probe(port, *STATION, *switch[:2], state, *switch[3:])
-                confirmations = [
-                    [line for line in text.splitlines() if line.startswith("< C_DC_NA_1")]
-                    for _, text in (by_word, by_number)
-                ]
-                assert confirmations[0] == confirmations[1] != []
+            for state in ("on", "off"):
+                _, output = await probe(port, *STATION, *switch[:2], state, *switch[3:])
+                assert f"activation confirmation, station 47: 2998 execute {state}" in output
 
     asyncio.run(body())

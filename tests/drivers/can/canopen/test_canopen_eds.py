@@ -338,7 +338,7 @@ def test_data_sheet_limits_apply_to_commands(tmp_path: Path) -> None:
     assert network.protocol.objection("drive", "control", 256) == f"found 256, expected 0 to 255 {limits}"
     assert network.protocol.objection("drive", "target", -4096) == ""
     assert network.protocol.objection("drive", "target", -5000) == (
-        f"found -5000, expected -4096 to 4096, {limits}"
+        f"found -5000, expected -4096 to 4096 {limits}"
     )
     assert network.write("drive", "target", -100) is None
 
