@@ -120,7 +120,7 @@ def test_a_damaged_copy_in_a_cache_is_fetched_again_and_a_wrong_size_is_an_error
             await copies.have(FILE)
             copies.close()
             assert [path.read_bytes() for path in contents.directory.iterdir()] == [DATA]
-            with pytest.raises(NoAnswer, match="was truncated"):
+            with pytest.raises(NoAnswer, match="is shorter than"):
                 await client.read_file(FileReference(FILE.digest, FILE.size + 1), FILE.size, 1)
 
     asyncio.run(scenario())

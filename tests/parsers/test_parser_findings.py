@@ -107,7 +107,7 @@ def test_a_null_command_of_an_unknown_datatype_is_rejected() -> None:
 
 
 def test_an_hl7_header_that_ends_after_msh_is_rejected() -> None:
-    with pytest.raises(ValueError, match="no delimiters"):
+    with pytest.raises(ValueError, match="invalid delimiters"):
         hl7.message(b"MSH\n||^~\\&")
 
 
