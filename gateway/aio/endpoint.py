@@ -54,7 +54,7 @@ class Opener(Protocol):
 
     @property
     def awaited(self) -> str:
-        """What `open` waits for, as used in timeout messages such as "no connection within 5 s"."""
+        """The awaited event of `open`, for timeout messages such as "no connection within 5 s"."""
         ...
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:

@@ -47,7 +47,7 @@ class UdpOpener:
 
     @property
     def awaited(self) -> str:
-        """What `open` waits for, for timeout messages. With UDP this can only be the DNS lookup."""
+        """The awaited event of `open`, for timeout messages. With UDP it is always the DNS lookup."""
         return f"DNS response for {self._host}"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:

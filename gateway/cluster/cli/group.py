@@ -173,7 +173,7 @@ def delete(key: str, state: Path | None) -> None:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per change.")
 @_STATE
-# as click hands it over
+# Click passes flags as ordinary parameters.
 def watch(keys: str, from_revision: int | None, as_json: bool, state: Path | None) -> None:  # noqa: FBT001
     """Show changes to keys as they happen.
 

@@ -40,7 +40,7 @@ POLL_S: Final = 0.3
 @JSON_OPTION
 @_STATE
 @click.pass_context
-# as click hands it over
+# Click passes flags as ordinary parameters.
 def shadow(context: click.Context, only_differing: bool, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001
     """Show the device shadows of a running gateway.
 

@@ -21,6 +21,7 @@ trial:
   a wrong AE title, URL path or token of an idle destination: {status: todo, why: "its test only connects"}
   a client that is rejected inside its protocol: {status: todo, why: "a changed unit number or user is noticed only if the client's connections end without a valid request"}
   clients of the HTTP service, the console and the storage platform: {status: todo, why: "these listeners do not report their clients"}
+  the console after a roll-out of the previous release: {status: exempt, why: "that release does not report the state of its console"}
 
 kinds:
   configurations, maps, releases and drivers: {status: done, proof: [tests/fleet/installer/test_kinds.py, tests/fleet/installer/test_real_gateway.py]}

@@ -25,7 +25,7 @@ _AT: Final = click.option(
 @JSON_OPTION
 @_STATE
 @click.pass_context
-# as click hands it over
+# Click passes flags as ordinary parameters.
 def patients(context: click.Context, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001
     """List bedside devices and their patients' IDs.
 
