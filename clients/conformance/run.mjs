@@ -1,4 +1,4 @@
-// Runs the cases with the JavaScript SDK; one line of JSON for each case. See README.md.
+// Runs the cases with the JavaScript SDK and prints one line of JSON for each. See README.md.
 import { createHash, randomUUID } from "node:crypto";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -13,15 +13,15 @@ const ERRORS = {
   ...{ invalid: eg.Invalid, unavailable: eg.Unavailable, unknown: eg.Unknown, compacted: eg.Compacted },
 };
 const all = async (items) => {
-  const found = [];
-  for await (const one of items) found.push(one);
-  return found;
+  const collected = [];
+  for await (const item of items) collected.push(item);
+  return collected;
 };
 
-/** Numbers of 4 bytes, the highest byte first, that count up. */
+/** Returns 4-byte big-endian numbers that count up from `begin`, truncated to `size` bytes. */
 function contentOf({ begin, size }) {
   const data = Buffer.alloc(Math.ceil(size / 4) * 4);
-  for (let at = 0; at < data.length; at += 4) data.writeUInt32BE(begin + at / 4, at);
+  for (let offset = 0; offset < data.length; offset += 4) data.writeUInt32BE(begin + offset / 4, offset);
   return data.subarray(0, size);
 }
 
@@ -29,7 +29,8 @@ const labelOf = (value) => (value?.integer ? BigInt(value.integer) : value?.time
 const summary = ({ entries, revision }) => ({ count: entries.length, revision });
 const textOf = (value) =>
   JSON.stringify(value, (_, part) => (typeof part === "bigint" ? `${part}n` : part))?.slice(0, 200);
-const labelsOf = (labels = {}) => Object.fromEntries(Object.entries(labels).map(([name, one]) => [name, labelOf(one)]));
+const labelsOf = (labels = {}) =>
+  Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, labelOf(value)]));
 const writeOf = ({ labels, content_type, if_revision, ...more }) => ({
   ...more,
   labels: labelsOf(labels),
@@ -53,50 +54,52 @@ function filterOf(where) {
   return eg.label(where.label)[names[where.is]](labelOf(where.value));
 }
 
-function shownLabel(value) {
+function normalizeLabel(value) {
   if (value instanceof Date) return { time: value.toISOString().replace(".000Z", "Z") };
   return typeof value === "bigint" ? { integer: String(value) } : value;
 }
 
-/** As cases have it. */
-function shown(found) {
-  if (Array.isArray(found)) return found.map(shown);
-  if (found === undefined) return null;
-  if (found === null || typeof found !== "object" || !found.key) return found;
-  if ("entry" in found)
-    return { key: found.key, revision: found.revision, value: found.entry?.value.toString() ?? null };
-  const labels = Object.entries(found.labels).map(([name, value]) => [name, shownLabel(value)]);
+/** Converts a result of the SDK to the format that the cases use. */
+function normalize(result) {
+  if (Array.isArray(result)) return result.map(normalize);
+  if (result === undefined) return null;
+  if (result === null || typeof result !== "object" || !result.key) return result;
+  if ("entry" in result)
+    return { key: result.key, revision: result.revision, value: result.entry?.value.toString() ?? null };
+  const labels = Object.entries(result.labels).map(([name, value]) => [name, normalizeLabel(value)]);
   return {
-    ...found,
-    value: found.value?.toString() ?? null,
-    sha256: found.sha256?.toString("hex"),
+    ...result,
+    value: result.value?.toString() ?? null,
+    sha256: result.sha256?.toString("hex"),
     labels: Object.fromEntries(labels),
-    is_object: found.isObject,
-    content_type: found.contentType,
-    created_revision: found.createdRevision,
+    is_object: result.isObject,
+    content_type: result.contentType,
+    created_revision: result.createdRevision,
   };
 }
 
-/** What is not as the case wants it. It may have more than that. */
-function difference(found, wanted, place) {
+/** Describes the first mismatch between a result and the expected one, or returns "". Extra fields are allowed. */
+function difference(actual, expected, path) {
   const isFields =
-    wanted && found && typeof wanted === "object" && typeof found === "object" && place !== "answer.labels";
+    expected && actual && typeof expected === "object" && typeof actual === "object" && path !== "answer.labels";
   if (
     isFields &&
-    Array.isArray(wanted) === Array.isArray(found) &&
-    (!Array.isArray(wanted) || wanted.length === found.length)
+    Array.isArray(expected) === Array.isArray(actual) &&
+    (!Array.isArray(expected) || expected.length === actual.length)
   ) {
-    const faults = Object.entries(wanted).map(([name, one]) => difference(found[name], one, `${place}.${name}`));
-    return faults.find(Boolean) ?? "";
+    const mismatches = Object.entries(expected).map(([name, value]) =>
+      difference(actual[name], value, `${path}.${name}`),
+    );
+    return mismatches.find(Boolean) ?? "";
   }
-  if (isDeepStrictEqual(found, wanted)) return "";
-  return `${place}: found ${textOf(found)}, expected ${textOf(wanted)}`;
+  if (isDeepStrictEqual(actual, expected)) return "";
+  return `${path}: found ${textOf(actual)}, expected ${textOf(expected)}`;
 }
 
-/** One case: its keys are under a name of their own, and steps can use what others gave. */
+/** One run of a case. Its keys have a unique prefix, and steps can use the results of earlier steps. */
 class Case {
   base = `conformance/${randomUUID()}`;
-  kept = {};
+  results = {};
   open = [];
 
   constructor(client) {
@@ -105,9 +108,9 @@ class Case {
 
   async run(steps) {
     try {
-      for (const [at, step] of steps.entries()) {
-        const fault = await this.step(this.filled(step));
-        if (fault) return `step ${at + 1}, ${step.do}: ${fault}`;
+      for (const [index, step] of steps.entries()) {
+        const failure = await this.step(this.substitute(step));
+        if (failure) return `step ${index + 1}, ${step.do}: ${failure}`;
       }
       return "";
     } finally {
@@ -115,31 +118,31 @@ class Case {
     }
   }
 
-  /** With BASE and KEPT replaced. */
-  filled(part) {
+  /** Returns `part` with BASE and KEPT replaced. */
+  substitute(part) {
     if (typeof part === "string")
-      return part.startsWith("KEPT ") ? this.kept[part.slice(5)] : part.replaceAll("BASE", this.base);
-    if (Array.isArray(part)) return part.map((one) => this.filled(one));
+      return part.startsWith("KEPT ") ? this.results[part.slice(5)] : part.replaceAll("BASE", this.base);
+    if (Array.isArray(part)) return part.map((item) => this.substitute(item));
     if (part === null || typeof part !== "object") return part;
     return Object.fromEntries(
-      Object.entries(part).map(([name, one]) => [name, name === "keep" ? one : this.filled(one)]),
+      Object.entries(part).map(([name, value]) => [name, name === "keep" ? value : this.substitute(value)]),
     );
   }
 
-  async step({ do: what, with: words, gives, fails, field, keep }) {
-    let found;
+  async step({ do: operation, with: args, gives, fails, field, keep }) {
+    let result;
     try {
-      found = await this[what](words);
+      result = await this[operation](args);
     } catch (error) {
       if (!fails || !(error instanceof ERRORS[fails])) return error.stack;
       return field && error.field !== field ? `field: found ${error.field}, expected ${field}` : "";
     }
-    if (fails) return `found ${textOf(shown(found))}, expected it to fail with ${fails}`;
-    if (keep) this.kept[keep] = found;
-    return gives === undefined ? "" : difference(shown(found), gives, "answer");
+    if (fails) return `found ${textOf(normalize(result))}, expected it to fail with ${fails}`;
+    if (keep) this.results[keep] = result;
+    return gives === undefined ? "" : difference(normalize(result), gives, "answer");
   }
 
-  // What steps can do
+  // The operations that a step can name in `do`
 
   client({ timeout_s, gateways: count }) {
     this.sdk = new eg.Client(gateways.slice(0, count), { ...options, timeoutMs: timeout_s * 1000 });
@@ -174,8 +177,8 @@ class Case {
   write_many = ({ writes }) => this.sdk.writeMany(writes.map(writeOf));
   write_each = ({ writes }) =>
     Promise.all(
-      writes.map((one) =>
-        this.write(one).then(
+      writes.map((write) =>
+        this.write(write).then(
           () => "",
           (error) => Object.keys(ERRORS).find((name) => error instanceof ERRORS[name]),
         ),
@@ -187,17 +190,19 @@ class Case {
 
   async fill({ prefix, count }) {
     for (let begin = 0; begin < count; begin += 100) {
-      const numbers = Array.from({ length: Math.min(100, count - begin) }, (_, at) => begin + at);
-      await this.sdk.writeMany(numbers.map((one) => ({ key: prefix + String(one).padStart(6, "0"), value: "x" })));
+      const numbers = Array.from({ length: Math.min(100, count - begin) }, (_, index) => begin + index);
+      await this.sdk.writeMany(
+        numbers.map((number) => ({ key: prefix + String(number).padStart(6, "0"), value: "x" })),
+      );
     }
   }
 
   transact({ conditions, then, otherwise }) {
-    const operation = (one) => (typeof one === "string" ? one : writeOf(one));
+    const operation = (item) => (typeof item === "string" ? item : writeOf(item));
     return this.sdk.transact(conditions, then.map(operation), otherwise.map(operation));
   }
 
-  /** Count up by compare-and-set; the last number. */
+  /** Increments a number by compare-and-set and returns its final value. */
   async add({ key, times }) {
     for (let done = 0; done < times;) {
       const before = await this.sdk.read(key).catch((error) => {
@@ -223,9 +228,9 @@ class Case {
   watch_after = ({ prefix, listing }) => this.watch({ prefix, from_revision: listing.revision + 1 });
 
   async next({ watch, count }) {
-    const found = [];
-    for await (const change of watch) if (found.push(change) === count) break;
-    return found;
+    const changes = [];
+    for await (const change of watch) if (changes.push(change) === count) break;
+    return changes;
   }
 
   async lease({ seconds, notify }) {
@@ -252,19 +257,19 @@ class Case {
   tags = async ({ match }) =>
     (await all(this.sdk.tags(match))).map(({ isWritable, ...tag }) => ({ ...tag, is_writable: isWritable }));
 
-  /** The first reading with this value. */
+  /** Waits for the first reading with this value and returns it. */
   async await_tag({ tag, value }) {
     for await (const { readings } of this.sdk.subscribeTags(tag)) {
-      const found = readings.find((one) => one.value === value);
-      if (found) return found;
+      const match = readings.find((reading) => reading.value === value);
+      if (match) return match;
     }
   }
 
-  /** Once there are as many good values. */
+  /** Waits until the history has `count` good values. */
   async await_history({ tag, count }) {
     for (;;) {
       const readings = await all(this.sdk.history([tag], { begin: new Date(Date.now() - 3_600_000) }));
-      if (readings.filter((one) => one.quality === "good").length >= count) return true;
+      if (readings.filter((reading) => reading.quality === "good").length >= count) return true;
       await sleep(200);
     }
   }
@@ -303,9 +308,9 @@ const { cases } = JSON.parse(await readFile(new URL(options.list, import.meta.ur
 const client = new eg.Client(gateways, options);
 for (let round = 0; round < Number(options.rounds); round++) {
   for (const { name, steps } of cases) {
-    const fault = await new Case(client).run(steps);
-    if (fault) process.exitCode = 1;
-    console.log(JSON.stringify({ case: name, fault }));
+    const failure = await new Case(client).run(steps);
+    if (failure) process.exitCode = 1;
+    console.log(JSON.stringify({ case: name, fault: failure }));
   }
 }
 client.close();

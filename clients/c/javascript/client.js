@@ -1,5 +1,5 @@
-// The C library by koffi: a client whose `call` has the names and arguments of clients/c/README.md.
-// Programs for Node.js have clients/javascript, which needs no library.
+// A binding of the C library through koffi. `call` takes the operation names and arguments in clients/c/README.md.
+// Node.js programs can use clients/javascript instead, which needs no native library.
 import { promisify } from "node:util";
 import koffi from "koffi";
 import { parse, stringify } from "./numbers.js";
@@ -9,12 +9,12 @@ const STATUSES = [
   ...["unavailable", "unknown", "compacted", "damaged", "file"],
 ];
 
-/** `status`: one of STATUSES; `field`, `found` and `expected` say what is wrong in a request. */
+/** A call failed. `status` is one of STATUSES; `field`, `found` and `expected` describe an error in the request. */
 export class CallError extends Error {
-  constructor(status, { text, ...more }) {
+  constructor(status, { text, ...details }) {
     super(text);
     this.status = STATUSES[status];
-    Object.assign(this, more);
+    Object.assign(this, details);
   }
 }
 
@@ -24,35 +24,35 @@ export class Client {
   #close;
   #client = [null];
 
-  /** `library`: the path of libedge_gateway_c.so; `options` as of `eg_open`. */
+  /** `library` is the path of libedge_gateway_c.so; `options` are the options of `eg_open`. */
   constructor(library, options) {
     const functions = koffi.load(library);
     this.#free = functions.func("void eg_free(void *text)");
     this.#close = functions.func("void eg_close(void *client)");
-    const places = "_Out_ void **answer, _Out_ void **error";
-    const call = functions.func(`int eg_call(void *client, const char *name, const char *arguments, ${places})`);
+    const outputs = "_Out_ void **answer, _Out_ void **error";
+    const call = functions.func(`int eg_call(void *client, const char *name, const char *arguments, ${outputs})`);
     this.#call = promisify(call.async);
     const error = [null];
     const open = functions.func("int eg_open(const char *options, _Out_ void **client, _Out_ void **error)");
     const status = open(JSON.stringify(options), this.#client, error);
-    if (status) throw new CallError(status, this.#taken(error));
+    if (status) throw new CallError(status, this.#parseAndFree(error));
   }
 
-  /** As `eg_call`. Integers beyond ±(2⁵³ − 1) are bigints. */
-  async call(name, words = {}) {
-    const answer = [null];
+  /** Calls `eg_call`. Integers beyond ±(2⁵³ − 1) are bigints. */
+  async call(name, args = {}) {
+    const response = [null];
     const error = [null];
-    const status = await this.#call(this.#client[0], name, stringify(words), answer, error);
-    if (status) throw new CallError(status, this.#taken(error));
-    return this.#taken(answer);
+    const status = await this.#call(this.#client[0], name, stringify(args), response, error);
+    if (status) throw new CallError(status, this.#parseAndFree(error));
+    return this.#parseAndFree(response);
   }
 
-  /** No call may be under way. */
+  /** Closes the client. No call may be in progress. */
   close() {
     this.#close(this.#client[0]);
   }
 
-  #taken([text]) {
+  #parseAndFree([text]) {
     try {
       return parse(koffi.decode(text, "char", -1));
     } finally {

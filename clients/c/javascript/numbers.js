@@ -1,14 +1,14 @@
 // JSON with exact 64-bit integers: a number where that is exact, otherwise a bigint.
 import { randomUUID } from "node:crypto";
 
-const MARK = randomUUID(); // begins a text that stands for a number
+const MARK = randomUUID(); // prefix of a string that represents a number
 const MARKED = new RegExp(`"${MARK}([^"]*)"`, "g");
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 export function stringify(value) {
   const marked = (_, item) => {
     if (typeof item === "bigint") return MARK + item;
-    // With an exponent, the library reads it as the double that it is.
+    // The exponent makes the library parse it as a double.
     return Number.isInteger(item) && !Number.isSafeInteger(item) ? MARK + item.toExponential() : item;
   };
   return JSON.stringify(value, marked).replace(MARKED, "$1");

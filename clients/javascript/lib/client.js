@@ -21,7 +21,7 @@ import { Watch } from "./watches.js";
 const { method: storage } = StorageService;
 const { method: gateway } = GatewayService;
 
-/** What each method does is said in index.d.ts. */
+/** The methods are documented in index.d.ts. */
 export class Client {
   #gateways;
   #calls;
@@ -83,7 +83,7 @@ export class Client {
   }
 
   async writeMany(writes) {
-    const fields = { writes: [...writes].map((write, at) => writeTo(write, `writes[${at}]`)) };
+    const fields = { writes: [...writes].map((write, index) => writeTo(write, `writes[${index}]`)) };
     return exact((await this.#calls.change(storage.writeMany, fields)).revision);
   }
 
@@ -160,14 +160,14 @@ export class Client {
     for await (const { readings } of messages) yield* readings.map(readingOf);
   }
 
-  /** `mayIdle`: the timeout applies to the first message only. */
+  /** Yields the messages of a streaming call. If `mayIdle` is true, the timeout applies only to the first message. */
   async *#stream(method, fields, { mayIdle = false } = {}) {
     const attempts = new Attempts(this.#gateways, this.#calls.timeoutMs);
-    const [asked, metadata] = await attempts.begin();
-    const call = asked.stream(method, metadata, create(method.input, fields));
+    const [target, metadata] = await attempts.begin();
+    const call = target.stream(method, metadata, create(method.input, fields));
     let waitMs = attempts.leftMs;
     try {
-      for await (const message of messagesOf(call, asked.address, () => waitMs)) {
+      for await (const message of messagesOf(call, target.address, () => waitMs)) {
         yield message;
         waitMs = mayIdle ? Infinity : this.#calls.timeoutMs;
       }

@@ -1,16 +1,16 @@
-// What lies in the store, and what is written to it, between programs and the schema.
+// Converts entries, labels, writes and conditions to and from protobuf messages.
 import { timestampDate, timestampFromDate } from "@bufbuild/protobuf/wkt";
 import { checkedValue, exact, integerTo } from "./limits.js";
 
 function bytes(value, key) {
   if (value instanceof Uint8Array) return value;
   if (typeof value === "string") return new TextEncoder().encode(value);
-  throw new TypeError(`value of ${key}: found ${value === null ? "null" : typeof value}, expected bytes or a text`);
+  throw new TypeError(`value of ${key}: found ${value === null ? "null" : typeof value}, expected bytes or a string`);
 }
 
 export function entryOf(message) {
   const { address, object } = message;
-  const labels = Object.entries(message.labels).sort(([one], [other]) => (one < other ? -1 : 1));
+  const labels = Object.entries(message.labels).sort(([a], [b]) => (a < b ? -1 : 1));
   return {
     key: address.key,
     revision: exact(address.revision ?? 0n),
@@ -31,14 +31,14 @@ function labelOf({ kind }) {
   return kind.case === "time" ? timestampDate(kind.value) : kind.value;
 }
 
-export function labelTo(value, place = "filter") {
+export function labelTo(value, path = "filter") {
   switch (typeof value) {
     case "string":
       return { kind: { case: "text", value } };
     case "boolean":
       return { kind: { case: "truth", value } };
     case "bigint":
-      return { kind: { case: "integer", value: integerTo(value, place) } };
+      return { kind: { case: "integer", value: integerTo(value, path) } };
     case "number":
       if (Number.isSafeInteger(value)) return { kind: { case: "integer", value: BigInt(value) } };
       return { kind: { case: "number", value } };
@@ -47,32 +47,32 @@ export function labelTo(value, place = "filter") {
   throw new TypeError(`found a label of type ${typeof value}, expected string, number, bigint, boolean or Date`);
 }
 
-export const labelsTo = (labels = {}, place) =>
-  Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, labelTo(value, `${place}[${name}]`)]));
+export const labelsTo = (labels = {}, path) =>
+  Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, labelTo(value, `${path}[${name}]`)]));
 
-/** `place` names the write in errors. */
-export const writeTo = ({ key, value, labels, contentType, ifRevision, lease }, place) => ({
+/** Converts a write to its protobuf fields. `path` is the field path used in errors. */
+export const writeTo = ({ key, value, labels, contentType, ifRevision, lease }, path) => ({
   key,
-  value: checkedValue(bytes(value, key), `${place}.value`),
-  labels: labelsTo(labels, `${place}.labels`),
+  value: checkedValue(bytes(value, key), `${path}.value`),
+  labels: labelsTo(labels, `${path}.labels`),
   contentType,
-  ifRevision: integerTo(ifRevision, `${place}.if_revision`),
-  lease: integerTo(lease, `${place}.lease`),
+  ifRevision: integerTo(ifRevision, `${path}.if_revision`),
+  lease: integerTo(lease, `${path}.lease`),
 });
 
-/** Writes, and keys to delete. */
-export const operationsTo = (operations, place) =>
-  operations.map((operation, at) => ({
+/** Converts the operations of a transaction. Each is either a write or a string, which is a key to delete. */
+export const operationsTo = (operations, path) =>
+  operations.map((operation, index) => ({
     kind:
       typeof operation === "string"
         ? { case: "delete", value: operation }
-        : { case: "write", value: writeTo(operation, `${place}[${at}].write`) },
+        : { case: "write", value: writeTo(operation, `${path}[${index}].write`) },
   }));
 
-export function conditionTo({ key, revision, value }, at) {
+export function conditionTo({ key, revision, value }, index) {
   if ((revision === undefined) === (value === undefined)) {
     throw new TypeError(`condition for ${key}: expected either a revision or a value`);
   }
   if (value !== undefined) return { key, expected: { case: "value", value: bytes(value, key) } };
-  return { key, expected: { case: "revision", value: integerTo(revision, `conditions[${at}].revision`) } };
+  return { key, expected: { case: "revision", value: integerTo(revision, `conditions[${index}].revision`) } };
 }

@@ -1,4 +1,4 @@
-// Why a call failed, as classes. All are `EdgeGatewayError`s.
+// The errors that calls throw. All derive from `EdgeGatewayError`.
 import { status as Code } from "@grpc/grpc-js";
 import { fromBinary } from "@bufbuild/protobuf";
 import { anyUnpack } from "@bufbuild/protobuf/wkt";
@@ -21,9 +21,9 @@ export class Full extends EdgeGatewayError {}
 export class Unavailable extends EdgeGatewayError {}
 export class Unknown extends EdgeGatewayError {}
 export class Compacted extends EdgeGatewayError {}
-/** The client asks for a new token before it says so. */
+/** The token has expired or is invalid. The client requests a new one before throwing this. */
 export class NotAuthenticated extends Denied {}
-/** A gateway took the call and said nothing for a while: it stands still, or the line is slow. */
+/** A gateway accepted the call but did not respond in time: it is frozen, or the network link is slow. */
 export class Silent extends Unknown {}
 
 const BY_REASON = new Map([
@@ -36,7 +36,7 @@ const BY_REASON = new Map([
   [Reason.UNKNOWN, Unknown],
   [Reason.COMPACTED, Compacted],
 ]);
-// Where what answered is no gateway, or gRPC itself
+// For errors from gRPC itself, or from a peer that is not a gateway
 const BY_CODE = new Map([
   [Code.INVALID_ARGUMENT, Invalid],
   [Code.UNIMPLEMENTED, Invalid],
@@ -45,18 +45,18 @@ const BY_CODE = new Map([
   [Code.RESOURCE_EXHAUSTED, Full],
 ]);
 
-/** The class for what gRPC says. Where nobody knows whether it happened: `Unknown`. */
-export function errorOf(failed) {
-  if (failed instanceof EdgeGatewayError || typeof failed.code !== "number") return failed;
-  const text = failed.details || failed.message;
-  if (failed.code === Code.UNAUTHENTICATED) return new NotAuthenticated(text);
-  if (failed.code === Code.DEADLINE_EXCEEDED) return new Silent(text);
-  const [status] = failed.metadata?.get("grpc-status-details-bin") ?? [];
+/** Converts a gRPC error to an SDK error. It is `Unknown` if the request may have been applied. */
+export function errorOf(error) {
+  if (error instanceof EdgeGatewayError || typeof error.code !== "number") return error;
+  const text = error.details || error.message;
+  if (error.code === Code.UNAUTHENTICATED) return new NotAuthenticated(text);
+  if (error.code === Code.DEADLINE_EXCEEDED) return new Silent(text);
+  const [status] = error.metadata?.get("grpc-status-details-bin") ?? [];
   if (status) return errorOfStatus(fromBinary(ErrorStatusSchema, status));
-  return new (BY_CODE.get(failed.code) ?? Unknown)(text);
+  return new (BY_CODE.get(error.code) ?? Unknown)(text);
 }
 
-/** The same for what a gateway says itself. */
+/** Converts a gateway's error status to an SDK error. */
 export function errorOfStatus({ message, details }) {
   const fault = details.map((detail) => anyUnpack(detail, FaultSchema)).find(Boolean);
   return new (BY_REASON.get(fault?.reason) ?? Unknown)(message, fault);

@@ -1,8 +1,8 @@
-// Conditions of queries: `label("line").is(3)`, joined by `allOf`, `anyOf` and `not`.
+// Query filters: `label("line").is(3)`, combined with `allOf`, `anyOf` and `not`.
 import { labelTo } from "./entries.js";
 import { Comparison } from "./generated/storage_service_pb.js";
 
-/** A label of entries to compare; or `@key`, `@size`, `@content_type`, `@written_at`. */
+/** Returns the comparisons for a label, or for `@key`, `@size`, `@content_type` or `@written_at`. */
 export function label(name) {
   const compare = (comparison) => (value) => ({
     kind: {

@@ -1,4 +1,4 @@
-// The gateways of a site, one of which is asked, with a token where they want one.
+// Connections to the gateways of a site, failover between them, and access tokens.
 import { readFileSync } from "node:fs";
 import { Client, Metadata, connectivityState as State, credentials } from "@grpc/grpc-js";
 import { create, fromBinary } from "@bufbuild/protobuf";
@@ -6,33 +6,37 @@ import { ApplicationService, GetTokenRequestSchema } from "./generated/applicati
 import { SharedWrites } from "./shared_writes.js";
 import { Silent, Unavailable, Unknown, errorOf } from "./errors.js";
 import { serialize } from "./limits.js";
-import { after, settles } from "./timers.js";
+import { after, resolvesWithin } from "./timers.js";
 
-const PORT = 7410; // of a gateway that nobody gave another one
-const GATEWAYS_MAX = 64; // that are remembered
-export const CONNECT_MS = 3_000; // until another gateway is tried
-const RENEW_AT = 0.8; // of a token's life
+const PORT = 7410; // default port of a gateway
+const GATEWAYS_MAX = 64; // maximum number of gateway addresses to remember
+export const CONNECT_MS = 3_000; // connect timeout before another gateway is tried
+const RENEW_AT = 0.8; // fraction of a token's lifetime
 const OPTIONS = {
-  "grpc.keepalive_time_ms": 10_000, // a gateway that stands still is noticed
+  "grpc.keepalive_time_ms": 10_000, // detects a frozen gateway
   "grpc.keepalive_timeout_ms": 5_000,
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 2_000,
   "grpc.use_local_subchannel_pool": 1,
-  "grpc.enable_retries": 0, // it would repeat without asking
+  "grpc.enable_retries": 0, // the SDK itself decides what may be retried
 };
 
-/** One of them. It connects when it is asked for the first time. */
+/** The connection to one gateway, opened on first use. */
 class Gateway {
   #client;
   writes = new SharedWrites(this);
 
   constructor(address, roots) {
     this.address = address;
-    const isPlain = roots === undefined && isHere(address);
-    this.#client = new Client(address, isPlain ? credentials.createInsecure() : credentials.createSsl(roots), OPTIONS);
+    const isInsecure = roots === undefined && isLoopback(address);
+    this.#client = new Client(
+      address,
+      isInsecure ? credentials.createInsecure() : credentials.createSsl(roots),
+      OPTIONS,
+    );
   }
 
-  /** Resolves once it answers. Throws `Unavailable`: then nothing was sent. */
+  /** Resolves when the gateway is connected. Throws `Unavailable` on failure, in which case nothing was sent. */
   async connect(withinMs) {
     const channel = this.#client.getChannel();
     const end = Date.now() + withinMs;
@@ -40,26 +44,26 @@ class Gateway {
       const state = channel.getConnectivityState(true);
       if (state === State.READY) return;
       if (state === State.TRANSIENT_FAILURE) {
-        throw new Unavailable(`${this.address} cannot be reached: ${await this.#trouble(withinMs)}`);
+        throw new Unavailable(`${this.address} cannot be reached: ${await this.#connectError(withinMs)}`);
       }
-      const late = await new Promise((resolve) => channel.watchConnectivityState(state, end, resolve));
-      if (late) throw new Unavailable(`${this.address} did not answer within ${seconds(withinMs)} s`);
+      const timedOut = await new Promise((resolve) => channel.watchConnectivityState(state, end, resolve));
+      if (timedOut) throw new Unavailable(`${this.address} did not respond within ${seconds(withinMs)} s`);
     }
   }
 
-  /** Why it cannot be reached, such as a wrong certificate: only a call that fails says so. */
-  async #trouble(withinMs) {
+  /** Returns why the gateway is unreachable, such as a wrong certificate. gRPC reports this only for a failed call. */
+  async #connectError(withinMs) {
     try {
       const { getKeys } = ApplicationService.method;
-      await this.ask(getKeys, create(getKeys.input), new Metadata(), withinMs);
-      return "now it can";
+      await this.call(getKeys, create(getKeys.input), new Metadata(), withinMs);
+      return "the connection failed, but has since recovered";
     } catch (error) {
       return error.message;
     }
   }
 
-  /** A method of the schema that answers once. `request`: a message, or its bytes. */
-  async ask(method, request, metadata, timeoutMs) {
+  /** Calls a unary method. `request` is a message or its serialized bytes. */
+  async call(method, request, metadata, timeoutMs) {
     const data = request instanceof Uint8Array ? request : serialize(method, request);
     try {
       return await new Promise((resolve, reject) => {
@@ -68,7 +72,7 @@ class Gateway {
           data,
           metadata,
           { deadline: Date.now() + timeoutMs },
-          (error, answer) => (error ? reject(error) : resolve(answer)),
+          (error, response) => (error ? reject(error) : resolve(response)),
         );
       });
     } catch (error) {
@@ -76,12 +80,12 @@ class Gateway {
     }
   }
 
-  /** A method that answers a stream; without a request it takes a stream of serialized requests. */
+  /** Calls a server-streaming method. Without `request`, opens a bidirectional stream for serialized requests. */
   stream(method, metadata, request) {
     const call = request
       ? this.#client.makeServerStreamRequest(...wire(method), serialize(method, request), metadata)
       : this.#client.makeBidiStreamRequest(...wire(method), metadata);
-    return call.on("error", () => {}); // who reads it is told
+    return call.on("error", () => {}); // the stream's reader receives the error
   }
 
   close() {
@@ -96,19 +100,19 @@ function wire({ parent, name, output }) {
 
 export const seconds = (ms) => (ms / 1000).toFixed(1);
 
-/** One at a time, renewed before it ends. */
+/** Holds the application's access token and renews it before it expires. */
 class Tokens {
   #request;
   #metadata = new Metadata();
   #renewMs = 0;
   #endsMs = 0;
-  #renewing = new Map(); // by gateway, so that a frozen one delays no login elsewhere
+  #renewing = new Map(); // logins by gateway, so that a frozen gateway does not delay a login at another
 
   constructor(application, secret) {
     if (application) this.#request = create(GetTokenRequestSchema, { id: application, secret });
   }
 
-  /** Resolves to the metadata for a call, after a login if one is due. */
+  /** Resolves to the authorisation metadata for a call, logging in first if that is due. */
   async metadata(gateway, withinMs) {
     if (!this.#request || performance.now() < this.#renewMs) return this.#metadata;
     const isValid = () => performance.now() < this.#endsMs;
@@ -117,35 +121,36 @@ class Tokens {
       const login = this.#renew(gateway).finally(() => this.#renewing.delete(gateway));
       this.#renewing.set(gateway, login);
     }
-    if ((await settles(this.#renewing.get(gateway), isValid() ? withinMs / 2 : withinMs)) || isValid()) {
+    if ((await resolvesWithin(this.#renewing.get(gateway), isValid() ? withinMs / 2 : withinMs)) || isValid()) {
       return this.#metadata;
     }
-    throw new Unavailable(`${gateway.address} did not answer a login within ${seconds(withinMs)} s`);
+    throw new Unavailable(`${gateway.address} did not respond to a login within ${seconds(withinMs)} s`);
   }
 
   async #renew(gateway) {
-    const begun = performance.now();
-    let answer;
+    const startedMs = performance.now();
+    let response;
     try {
-      answer = await gateway.ask(ApplicationService.method.getToken, this.#request, new Metadata(), CONNECT_MS);
+      response = await gateway.call(ApplicationService.method.getToken, this.#request, new Metadata(), CONNECT_MS);
     } catch (error) {
-      if (begun < this.#endsMs && (error instanceof Unavailable || error instanceof Unknown)) return; // it holds
+      // Keep using the current token while it is still valid.
+      if (startedMs < this.#endsMs && (error instanceof Unavailable || error instanceof Unknown)) return;
       throw error;
     }
     this.#metadata = new Metadata();
-    this.#metadata.set("authorization", `Bearer ${answer.token}`);
-    const lifeMs = Number(answer.expiresIn.seconds) * 1000;
-    this.#renewMs = begun + RENEW_AT * lifeMs;
-    this.#endsMs = begun + lifeMs;
+    this.#metadata.set("authorization", `Bearer ${response.token}`);
+    const lifeMs = Number(response.expiresIn.seconds) * 1000;
+    this.#renewMs = startedMs + RENEW_AT * lifeMs;
+    this.#endsMs = startedMs + lifeMs;
   }
 
-  /** A gateway did not accept this one. */
-  forget(metadata) {
+  /** Discards the token in `metadata`, which a gateway has rejected. */
+  discard(metadata) {
     if (metadata === this.#metadata) this.#renewMs = this.#endsMs = 0;
   }
 }
 
-/** Asks the first of the addresses, and the next one once that fails. */
+/** The list of a site's gateways. Requests go to the first one, and fail over to the next. */
 export class Gateways {
   #gateways;
   #roots;
@@ -155,7 +160,7 @@ export class Gateways {
   constructor(addresses, { application = "", secret = "", authority }) {
     if (!addresses.length) throw new TypeError('found no address, expected one such as "10.0.0.11:7410"');
     if (Boolean(application) !== Boolean(secret)) {
-      throw new TypeError("found one of `application` and `secret`, expected both or none");
+      throw new TypeError("found only one of `application` and `secret`, expected both or neither");
     }
     this.#roots = authority === undefined ? undefined : rootsOf(authority);
     this.#gateways = addresses.map((address) => new Gateway(addressOf(address), this.#roots));
@@ -170,28 +175,28 @@ export class Gateways {
     return this.#gateways[this.#at];
   }
 
-  /** The gateway that would be asked after so many failures. */
+  /** Returns the gateway that would be used after `steps` failures. */
   afterCurrent(steps) {
     return this.#gateways[(this.#at + steps) % this.count];
   }
 
-  /** Sends the next requests to `gateway`, which has just answered. */
+  /** Sends the next requests to `gateway`, which has just responded. */
   prefer(gateway) {
     this.#at = this.#gateways.indexOf(gateway);
   }
 
-  /** It failed: others are asked from now on. */
-  leave(gateway) {
+  /** Fails over from `gateway` to the next one, if it is the current one. */
+  failOver(gateway) {
     if (gateway === this.current) this.#at = (this.#at + 1) % this.count;
   }
 
-  /** A gateway that is taken out of service names others. */
-  learn(error) {
+  /** Adds the alternative addresses that a gateway lists in its error when it is taken out of service. */
+  addAlternatives(error) {
     if (error.field !== "gateway") return;
-    const known = new Set(this.#gateways.map((gateway) => gateway.address));
+    const addresses = new Set(this.#gateways.map((gateway) => gateway.address));
     for (const address of error.expected.split(", ")) {
-      if (address && !known.has(address) && known.size < GATEWAYS_MAX) {
-        known.add(address);
+      if (address && !addresses.has(address) && addresses.size < GATEWAYS_MAX) {
+        addresses.add(address);
         this.#gateways.push(new Gateway(address, this.#roots));
       }
     }
@@ -203,14 +208,14 @@ export class Gateways {
   }
 }
 
-/** Messages of a stream. `nextTimeoutMs` returns the milliseconds to wait for the next one. */
+/** Yields the messages of a stream. `nextTimeoutMs` returns the milliseconds to wait for the next one. */
 export async function* messagesOf(call, address, nextTimeoutMs) {
   const messages = call[Symbol.asyncIterator]();
   try {
     for (;;) {
-      const silenceMs = nextTimeoutMs();
-      const fail = () => call.destroy(new Silent(`${address} said nothing for ${seconds(silenceMs)} s`));
-      const timer = silenceMs === Infinity ? undefined : after(silenceMs, fail);
+      const timeoutMs = nextTimeoutMs();
+      const fail = () => call.destroy(new Silent(`no message from ${address} for ${seconds(timeoutMs)} s`));
+      const timer = timeoutMs === Infinity ? undefined : after(timeoutMs, fail);
       const next = await messages.next().finally(() => clearTimeout(timer));
       if (next.done) return;
       yield next.value;
@@ -222,7 +227,7 @@ export async function* messagesOf(call, address, nextTimeoutMs) {
   }
 }
 
-/** With a port. */
+/** Returns the address as HOST:PORT, adding the default port if needed. Throws `TypeError` if it is invalid. */
 export function addressOf(text) {
   if (typeof text !== "string" || !/^[^\s/]+$/.test(text)) {
     throw new TypeError(
@@ -235,13 +240,13 @@ export function addressOf(text) {
 }
 
 function rootsOf(authority) {
-  const found = readFileSync(authority);
-  if (found.includes("-----BEGIN CERTIFICATE-----")) return found;
+  const pem = readFileSync(authority);
+  if (pem.includes("-----BEGIN CERTIFICATE-----")) return pem;
   throw new TypeError(`${authority}: found no certificate, expected a PEM file such as authority.pem`);
 }
 
-/** TLS, but for a gateway on this machine that nobody named an authority for. */
-function isHere(address) {
+/** Returns whether the gateway is on this machine. Such a gateway is reached without TLS if no authority was given. */
+function isLoopback(address) {
   const host = address.replace(/:\d*$/, "").replace(/[[\]]/g, "");
   return host === "localhost" || host === "::1" || /^127\.\d+\.\d+\.\d+$/.test(host);
 }

@@ -1,7 +1,7 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import type { Readable } from "node:stream";
 
-/** What a label says. Whole numbers and others are compared by value. */
+/** The value of a label. Integers and floating-point numbers are compared by value. */
 export type Label = string | number | bigint | boolean | Date;
 
 /**
@@ -12,17 +12,17 @@ export type Label = string | number | bigint | boolean | Date;
  */
 export type Int64 = number | bigint;
 
-/** One key with what it holds: a value, or an object, which is read as a file. */
+/** A key and its content: either a value or an object, which is read as a file. */
 export interface Entry {
   key: string;
-  /** Of the last change. */
+  /** The revision of the key's last change. */
   revision: number;
-  /** Undefined for an object, and where only keys were asked for. */
+  /** The value, or undefined for an object or if only keys were requested. */
   value?: Buffer;
   isObject: boolean;
-  /** Of an object, in bytes. */
+  /** The size of an object in bytes. */
   size?: number;
-  /** Of an object's whole content. */
+  /** The SHA-256 digest of an object's content. */
   sha256?: Buffer;
   contentType: string;
   labels: Record<string, Label>;
@@ -33,11 +33,11 @@ export interface Entry {
 
 export interface WriteOptions {
   labels?: Record<string, Label>;
-  /** Such as image/png. */
+  /** The media type, such as image/png. */
   contentType?: string;
-  /** Only if the key has this revision, else it throws `Changed`; 0: only if it is not there. */
+  /** The write throws `Changed` unless the key has this revision; 0 means that the key must not exist. */
   ifRevision?: Int64;
-  /** The key goes when this lease ends. */
+  /** The key is deleted when this lease ends. */
   lease?: Int64;
 }
 
@@ -46,11 +46,11 @@ export interface Write extends WriteOptions {
   value: string | Uint8Array;
 }
 
-/** That a key has this revision (0: that it is not there), or this value. */
+/** The condition that a key has this revision (0 means that it does not exist), or this value. */
 export type Condition = { key: string; revision: Int64 } | { key: string; value: string | Uint8Array };
 
 export interface ReadOptions {
-  /** As a rule less than 2 s old, and there without a majority of the gateways too. */
+  /** Allows stale data (usually by less than 2 s), which can be read without a majority of the gateways. */
   mayBeOld?: boolean;
 }
 
@@ -66,36 +66,37 @@ export interface Listing {
 export interface Change {
   key: string;
   revision: number;
-  /** Undefined where the key was deleted. */
+  /** The new entry, or undefined if the key was deleted. */
   entry?: Entry;
 }
 
 /**
- * What changes. A loop that ends leaves it open. After an `Unavailable` it can be asked again, and misses nothing.
+ * A stream of changes. Leaving a `for await` loop keeps the watch open. After an `Unavailable`, you can iterate again
+ * without missing a change.
  */
 export interface Watch extends AsyncIterable<Change> {
-  /** All changes up to here were told: a program that starts again watches from the next one. */
+  /** All changes up to this revision have been delivered. After a restart, watch from `revision + 1`. */
   readonly revision: number;
   close(): void;
 }
 
-/** Renewed until it is ended; then its keys are deleted. */
+/** A lease that is renewed until `end` is called, which deletes its keys. */
 export interface Lease {
   readonly id: Int64;
-  /** Throws `NotFound` if the lease has ended or may have expired. It does not ask a gateway. */
+  /** Throws `NotFound` if the lease has ended or may have expired. It does not contact a gateway. */
   check(): void;
   end(): Promise<void>;
 }
 
 export interface UploadOptions extends Omit<WriteOptions, "lease"> {
-  /** It is deleted after this time. */
+  /** The object is deleted after this time. */
   keepForMs?: number;
-  /** Nobody can delete or replace it before. */
+  /** The object cannot be deleted or replaced until this time has passed. */
   lockForMs?: number;
 }
 
 export interface Tag {
-  /** DEVICE/TAG. */
+  /** The name, in the form DEVICE/TAG. */
   name: string;
   unit: string;
   description: string;
@@ -106,23 +107,23 @@ export interface Tag {
 export type TagValue = boolean | number | bigint | string | Uint8Array | object;
 
 export interface Reading {
-  /** Undefined for a gap in a history: nothing is known of any tag until the next reading. */
+  /** Undefined for a gap in a history: the values of all tags are unknown until the next reading. */
   tag?: string;
-  /** Undefined where there is none. */
+  /** Undefined if the reading has no value. */
   value?: TagValue;
-  /** Such as "good" or "bad/comm-lost". */
+  /** The quality, such as "good" or "bad/comm-lost". */
   quality: string;
   isGood: boolean;
   time?: Date;
 }
 
-/** `isLive`: whether the gateway's values arrive. If not, none of those told before is live. */
+/** `isLive` is whether the gateway's values are arriving. If not, none of the earlier readings is live. */
 export interface TagUpdate {
   readings: Reading[];
   isLive: boolean;
 }
 
-/** What became of a command: "verified", "sent", "rejected", "expired" or "unknown", and why. */
+/** The outcome of a command. `state` is "verified", "sent", "rejected", "expired" or "unknown"; `reason` says why. */
 export interface CommandResult {
   id: string;
   state: string;
@@ -130,109 +131,116 @@ export interface CommandResult {
 }
 
 export interface ClientOptions {
-  /** As `gateway app add` printed them. */
+  /** `application` and `secret` are the credentials that `gateway app add` printed. */
   application?: string;
   secret?: string;
   /**
-   * The file authority.pem of the site, by which the gateways are known. Without it, those on this machine are asked
-   * without TLS, others with the authorities that Node.js knows.
+   * The path of the site's authority.pem, which is used to verify the gateways. Without it, gateways on this machine
+   * are reached without TLS, and others are verified against the default root certificates of Node.js.
    */
   authority?: string;
-  /** For each call with all its retries; for a stream, the longest time without progress. Default: 30,000. */
+  /** The timeout of each call, including retries; for a stream, the longest time without progress. Default: 30,000. */
   timeoutMs?: number;
 }
 
 /**
- * It asks the first of the addresses that answers. Reads and writes are repeated, elsewhere too, until somebody answers
- * or the time is over; each write is done once. All methods throw `EdgeGatewayError`s.
+ * The client uses the first address that responds. Reads and writes are retried, on other gateways too, until one
+ * responds or `timeoutMs` expires; each write is applied only once. All methods throw `EdgeGatewayError`s.
  */
 export class Client {
-  /** `addresses`: such as `10.0.0.11:7410`; 7410 can be left out. */
+  /** `addresses` are gateway addresses such as `10.0.0.11:7410`; the default port is 7410. */
   constructor(addresses: string | readonly string[], options?: ClientOptions);
-  /** End what is under way. */
+  /** Closes all connections and ends the calls in progress. */
   close(): void;
 
-  /** Throws `NotFound`. */
+  /** Returns the entry for a key. Throws `NotFound` if there is none. */
   read(key: string, options?: ReadOptions): Promise<Entry>;
   /**
-   * In the order of the keys; undefined for one that is not there. Entries that do not fit into one response are read
-   * in several, which can be of different revisions.
+   * Returns the entries in the order of `keys`, with undefined for each missing key. Entries that do not fit into one
+   * response are read with several requests, possibly at different revisions.
    */
   readMany(keys: Iterable<string>, options?: ReadOptions): Promise<(Entry | undefined)[]>;
-  /** All keys that begin so, in order. */
+  /** Yields the entries whose keys start with `prefix`, in key order. */
   list(prefix?: string, options?: ReadOptions & { keysOnly?: boolean }): AsyncGenerator<Entry, void>;
   /**
-   * Entries by their labels. `sort`: labels; one with `-` before it sorts the highest first. `minRevision`: that of a
-   * write which must be in the answer.
+   * Yields the entries whose labels match. `sort` names the labels to sort by; a leading `-` sorts in descending order.
+   * `minRevision` is the revision of a write that the result must include.
    */
   query(
     prefix?: string,
     where?: Filter,
     options?: { sort?: string | readonly string[]; minRevision?: Int64; pageSize?: number },
   ): AsyncGenerator<Entry, void>;
-  /** All entries of `list` with their revision, to `watch` from `revision + 1`. */
+  /** Returns all entries of `list` with their revision, to `watch` from `revision + 1`. */
   listAll(...parameters: Parameters<Client["list"]>): Promise<Listing>;
-  /** All entries of `query` with their revision, to `watch` from `revision + 1`. */
+  /** Returns all entries of `query` with their revision, to `watch` from `revision + 1`. */
   queryAll(...parameters: Parameters<Client["query"]>): Promise<Listing>;
   /**
-   * What changes under keys that begin so, from now on or from a revision. It goes on at another gateway where one fails.
-   * It throws `Unavailable` after `timeoutMs` without any of them, and `Compacted` where it began too late.
+   * Watches the keys that start with any of `prefixes`, from now on or from `fromRevision`. If a gateway fails, the
+   * watch resumes on another one. It throws `Unavailable` after `timeoutMs` without any gateway, and `Compacted` if the
+   * requested revision is no longer retained.
    */
   watch(prefixes?: string | readonly string[], options?: { fromRevision?: Int64 }): Promise<Watch>;
 
-  /** The revision. A value has up to 256 KiB: `upload` what is larger. */
+  /** Writes a value and returns the new revision. A value may be up to 256 KiB; use `upload` for anything larger. */
   write(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<number>;
-  /** All or none, at one revision. */
+  /** Applies all writes atomically and returns their common revision. */
   writeMany(writes: Iterable<Write>): Promise<number>;
-  /** Whether it was there. */
+  /** Deletes a key and returns whether it existed. */
   delete(key: string, options?: { ifRevision?: Int64 }): Promise<boolean>;
-  /** All at one revision. How many were there. */
+  /** Deletes the keys atomically and returns how many of them existed. */
   deleteMany(keys: Iterable<string>): Promise<number>;
-  /** Whether all conditions held: then `then` was done, else `otherwise`. A text is a key to delete. */
+  /**
+   * Atomically applies `then` if all conditions hold, or else `otherwise`, and returns whether they held. An operation
+   * is either a `Write` or a string, which is a key to delete.
+   */
   transact(
     conditions: readonly Condition[],
     then: readonly (Write | string)[],
     otherwise?: readonly (Write | string)[],
   ): Promise<boolean>;
   /**
-   * Keys written with it go when the program ends. `onLost` is called once, with the error that `check` throws from
-   * then on.
+   * Returns a lease, whose keys are deleted when the program ends. If the lease is lost, `onLost` is called once, with
+   * the error that `check` throws from then on.
    */
   lease(seconds: number, options?: { onLost?: (error: NotFound) => void }): Promise<Lease>;
 
-  /** An object of any size up to 16 GiB: the path of a file, bytes, or parts such as a stream. */
+  /** Uploads an object of up to 16 GiB. `source` is a file path, bytes, or an iterable of chunks such as a stream. */
   upload(
     key: string,
     source: string | URL | Uint8Array | Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
     options?: UploadOptions,
   ): Promise<Entry>;
-  /** Into a file, which is there as a whole at the end. */
+  /** Downloads an object to a file, which is complete when this resolves. */
   download(key: string, target: string, options?: { revision?: Int64 }): Promise<Entry>;
-  /** As `fs.createReadStream`: `end` is the last byte. */
+  /** Opens an object as a stream. As in `fs.createReadStream`, `end` is the last byte. */
   createReadStream(key: string, options?: { start?: number; end?: number; revision?: Int64 }): Readable;
-  /** Of an object, newest first. */
+  /** Returns the versions of an object, newest first. */
   versions(key: string): Promise<Entry[]>;
 
-  /** Those that match, such as `press/*`. */
+  /** Yields the tags that match any of the patterns, such as `press/*`. */
   tags(match?: string | readonly string[]): AsyncGenerator<Tag, void>;
   readTags(tags: Iterable<string>): Promise<Reading[]>;
-  /** All values first, then what changes, once a second at most. */
+  /** Yields all current values, then the changes, at most once a second. */
   subscribeTags(match?: string | readonly string[]): AsyncGenerator<TagUpdate, void>;
-  /** What was; with `everyMs` and `aggregate` a value for each such span, such as its `mean`. */
+  /** Yields the recorded readings. With `everyMs` and `aggregate`, yields one value per interval, such as its mean. */
   history(
     tags: Iterable<string>,
     options: { begin: Date; end?: Date; everyMs?: number; aggregate?: string },
   ): AsyncGenerator<Reading, void>;
-  /** What became of it. It is carried out once, and not later than `withinMs`: 10,000. */
+  /**
+   * Writes a value to a tag and returns the outcome. The command is executed at most once, and not later than
+   * `withinMs` (default: 10,000).
+   */
   command(tag: string, value: TagValue, options?: { withinMs?: number }): Promise<CommandResult>;
 }
 
 declare const filter: unique symbol;
-/** What entries must be like. */
+/** A condition that the entries of a query must meet. */
 export interface Filter {
   readonly [filter]: true;
 }
-/** A label of entries to compare; or `@key`, `@size`, `@content_type`, `@written_at`. */
+/** Returns the comparisons for a label, or for `@key`, `@size`, `@content_type` or `@written_at`. */
 export function label(name: string): {
   is(value: Label): Filter;
   isNot(value: Label): Filter;
@@ -249,30 +257,30 @@ export function not(filter: Filter): Filter;
 
 /** A call failed. */
 export class EdgeGatewayError extends Error {
-  /** What in the request is wrong, such as `write.key`; empty where that is not known. */
+  /** The offending field of the request, such as `write.key`; empty if it is unknown. */
   readonly field: string;
   readonly found: string;
   readonly expected: string;
 }
-/** Something in the request cannot be. */
+/** The request is invalid. `field` names the offending field. */
 export class Invalid extends EdgeGatewayError {}
 /** There is no such key, version or lease. */
 export class NotFound extends EdgeGatewayError {}
-/** Somebody else changed the key meanwhile: read it again, then decide anew. */
+/** Another client has changed the key in the meantime. Read it again before retrying. */
 export class Changed extends EdgeGatewayError {}
-/** The application may not do this, or nobody knows its id and secret. */
+/** The application is not permitted to do this, or its id or secret is not recognised. */
 export class Denied extends EdgeGatewayError {}
-/** A quota, a rate or the disk. */
+/** A quota or rate limit was exceeded, or the disk is full. */
 export class Full extends EdgeGatewayError {}
-/** No gateway answered in time. Nothing happened. */
+/** No gateway responded in time. The request had no effect. */
 export class Unavailable extends EdgeGatewayError {}
-/** No gateway said how it went: it may have happened. */
+/** The outcome is unknown: the request may have been applied. */
 export class Unknown extends EdgeGatewayError {}
-/** The changes from that revision on are no longer kept: read the keys again, and watch from there. */
+/** The changes from that revision are no longer retained. Read the keys again and watch from the new revision. */
 export class Compacted extends EdgeGatewayError {}
 
-/** A message in MessagePack, as small devices send it over HTTP: `encode(schema.EntrySchema, entry)`. */
+/** Encodes a message in MessagePack, as small devices send it over HTTP: `encode(schema.EntrySchema, entry)`. */
 export function encode<Kind extends DescMessage>(kind: Kind, message: MessageShape<Kind>): Buffer;
-/** Throws `RangeError` or `TypeError` where this is no such message. */
+/** Decodes a message from MessagePack. Throws `RangeError` or `TypeError` if the data is not such a message. */
 export function decode<Kind extends DescMessage>(kind: Kind, data: Uint8Array): MessageShape<Kind>;
 export * as schema from "./schema.js";

@@ -7,8 +7,8 @@ import { exact } from "./limits.js";
 import { nowMs } from "./timers.js";
 
 const { grantLease, renewLeases, revokeLeases } = StorageService.method;
-const VALID_FOR = 0.9; // of the lease's time, from when a renewal was sent: clocks run at different rates
-const RENEW_AFTER = 0.25; // of the lease's time
+const VALID_FOR = 0.9; // fraction of the TTL, counted from sending a renewal, because clocks run at different rates
+const RENEW_AFTER = 0.25; // fraction of the TTL
 const RETRY_MIN_MS = 100;
 const RETRY_MAX_MS = 2_000;
 const ATTEMPT_MAX_MS = 10_000;
@@ -16,7 +16,7 @@ const TICK_MS = 1_000; // timers stop during a suspend, so the clock is read thi
 const REVOKE_LOST_MS = 1_000;
 
 /**
- * Renewed until it is ended; then its keys are deleted.
+ * A lease that is renewed until `end` is called, which deletes its keys.
  *
  * A loss is final once `check` or `onLost` has reported it. Until then renewals continue past the deadline, because a
  * successful one proves that the lease never expired.
@@ -25,12 +25,12 @@ export class Lease {
   #calls;
   #ttlMs;
   #onLost;
-  #leases; // the field of requests
+  #leases; // the `leases` field of requests
   #timer;
   #lost = "";
   #sentMs; // when the newest successful request was sent
   #dueMs; // when the next attempt starts
-  #tries = 0; // since the last success
+  #tries = 0; // attempts since the last success
   #lastError = "no response";
 
   static async open(calls, seconds, onLost) {
@@ -38,14 +38,14 @@ export class Lease {
     lease.#calls = calls;
     lease.#ttlMs = seconds * 1000;
     lease.#onLost = onLost;
-    const beganMs = performance.now();
-    while (!(await lease.#grant(beganMs)));
+    const startedMs = performance.now();
+    while (!(await lease.#grant(startedMs)));
     lease.#dueMs = lease.#sentMs + RENEW_AFTER * lease.#ttlMs;
     lease.#wakeIn(0);
     return lease;
   }
 
-  /** Throws `NotFound` if the lease has ended or may have expired. It does not ask a gateway. */
+  /** Throws `NotFound` if the lease has ended or may have expired. It does not contact a gateway. */
   check() {
     if (this.#isLost()) throw this.#error();
   }
@@ -60,26 +60,27 @@ export class Lease {
     try {
       await this.#calls.read(revokeLeases, { leases: this.#leases }, { timeoutMs });
     } catch (error) {
-      if (!wasLost || !(error instanceof Unavailable || error instanceof Denied)) throw error; // else it expires
+      // A lost lease that cannot be revoked expires anyway.
+      if (!wasLost || !(error instanceof Unavailable || error instanceof Denied)) throw error;
     }
   }
 
   /** Resolves to false if the lease expired before its grant arrived. */
-  async #grant(beganMs) {
+  async #grant(startedMs) {
     this.#sentMs = nowMs();
-    const { lease } = await this.#calls.change(grantLease, { ttl: durationFromMs(this.#ttlMs) }, { beganMs });
+    const { lease } = await this.#calls.change(grantLease, { ttl: durationFromMs(this.#ttlMs) }, { startedMs });
     this.id = exact(lease);
     this.#leases = [lease];
     if (nowMs() - this.#sentMs <= RENEW_AFTER * this.#ttlMs) return true;
     this.#sentMs = nowMs();
-    return !(await this.#calls.read(renewLeases, { leases: this.#leases }, { beganMs })).ended.length;
+    return !(await this.#calls.read(renewLeases, { leases: this.#leases }, { startedMs })).ended.length;
   }
 
   get #leftMs() {
     return this.#sentMs + VALID_FOR * this.#ttlMs - nowMs();
   }
 
-  /** Decides whether the lease is lost. A positive answer is final. */
+  /** Returns whether the lease is lost. Once it has returned true, it always does. */
   #isLost() {
     if (this.#calls.gateways.isClosed) this.#lost ||= "is no longer renewed: the client is closed";
     if (this.#leftMs <= 0) this.#lost ||= `may have expired: it was not renewed in time (${this.#lastError})`;
@@ -92,11 +93,11 @@ export class Lease {
 
   #wakeIn(delayMs) {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#keep(), Math.max(0, delayMs)).unref();
+    this.#timer = setTimeout(() => this.#tick(), Math.max(0, delayMs)).unref();
   }
 
-  /** Starts a renewal if one is due. Earlier ones keep running, because the line may be slow. */
-  #keep() {
+  /** Starts a renewal if one is due. Earlier ones keep running, because the network link may be slow. */
+  #tick() {
     const { gateways } = this.#calls;
     const onLost = this.#onLost;
     if (onLost && this.#isLost()) {
@@ -115,7 +116,7 @@ export class Lease {
 
   async #renew(gateway) {
     const { gateways } = this.#calls;
-    const beganMs = nowMs();
+    const startedMs = nowMs();
     try {
       const { sentMs, hasEnded } = await this.#sendRenewal(gateway);
       if (hasEnded) {
@@ -129,8 +130,8 @@ export class Lease {
       }
     } catch (error) {
       if (error instanceof Denied || error instanceof Invalid) this.#lost ||= `cannot be renewed: ${error.message}`;
-      gateways.learn(error);
-      if (beganMs > this.#sentMs) {
+      gateways.addAlternatives(error);
+      if (startedMs > this.#sentMs) {
         this.#lastError = error.message;
         this.#dueMs = Math.min(this.#dueMs, nowMs() + (this.#tries % gateways.count ? 0 : RETRY_MIN_MS));
       }
@@ -145,10 +146,10 @@ export class Lease {
     const request = create(renewLeases.input, { leases: this.#leases });
     const sentMs = nowMs();
     try {
-      return { sentMs, hasEnded: (await gateway.ask(renewLeases, request, metadata, limitMs)).ended.length > 0 };
+      return { sentMs, hasEnded: (await gateway.call(renewLeases, request, metadata, limitMs)).ended.length > 0 };
     } catch (error) {
       if (!(error instanceof NotAuthenticated)) throw error;
-      tokens.forget(metadata); // the next attempt logs in again
+      tokens.discard(metadata); // the next attempt logs in again
       throw new Unavailable(error.message);
     }
   }

@@ -30,7 +30,7 @@ export function integerTo(value, field, max = INT64_MAX) {
 /** Returns `value`. Throws `Invalid` if it has to be uploaded as an object. */
 export function checkedValue(value, field) {
   if (value.length <= VALUE_BYTES_MAX) return value;
-  throw invalid(field, `${value.length} bytes`, `at most ${VALUE_BYTES_MAX}: more is an object`);
+  throw invalid(field, `${value.length} bytes`, `at most ${VALUE_BYTES_MAX}: store larger data as an object`);
 }
 
 /** Serializes a request. gRPC would report a failure here like a broken connection, and it would be retried. */
@@ -47,7 +47,7 @@ export function serialize(method, request) {
 
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
-/** As `JSON.parse`, but integers that a number cannot hold become bigints. */
+/** Like `JSON.parse`, but integers that a number cannot hold become bigints. */
 export function parseJson(text) {
   if (!/\d{16}/.test(text)) return JSON.parse(text);
   const mark = randomUUID();
@@ -57,7 +57,7 @@ export function parseJson(text) {
   );
 }
 
-/** As `JSON.stringify`, but bigints are written as integers. */
+/** Like `JSON.stringify`, but bigints are written as integers. */
 export function formatJson(root) {
   const mark = randomUUID();
   const text = JSON.stringify(root, (_, value) => (typeof value === "bigint" ? `${mark}${value}` : value));

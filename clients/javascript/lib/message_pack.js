@@ -10,12 +10,12 @@ import { reflect } from "@bufbuild/protobuf/reflect";
 import { Decoder, Encoder, ExtData } from "@msgpack/msgpack";
 
 const EXTENSIONS = { "edgegateway.v1.StorageAddress": 1, "edgegateway.v1.ObjectIdentity": 2 };
-const DEPTH_MAX = 64; // of nested lists and maps
+const DEPTH_MAX = 64; // maximum nesting of lists and maps
 const FLOATS = [ScalarType.DOUBLE, ScalarType.FLOAT];
 const LARGE = [ScalarType.INT64, ScalarType.UINT64, ScalarType.SINT64, ScalarType.FIXED64, ScalarType.SFIXED64];
 const MAP = { fix: 0x80, size16: 0xde, size32: 0xdf }; // first bytes of the three header formats
 const LIST = { fix: 0x90, size16: 0xdc, size32: 0xdd };
-const NUMBER_BYTES = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8]; // after the first bytes 0xca to 0xd3
+const NUMBER_BYTES = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8]; // bytes that follow each of the first bytes 0xca to 0xd3
 
 const ENCODER = new Encoder({ useBigInt64: true });
 const FLOAT_ENCODER = new Encoder({ forceIntegerToFloat: true });
@@ -35,7 +35,9 @@ export function encode(kind, message) {
 export function decode(kind, data) {
   const reader = new Reader(data);
   const parsed = reader.value(0);
-  if (reader.at !== data.length) throw new RangeError(`found ${data.length - reader.at} bytes behind the message`);
+  if (reader.at !== data.length) {
+    throw new RangeError(`found ${data.length - reader.at} bytes after the message, expected none`);
+  }
   return messageOf(kind, parsed);
 }
 
@@ -98,7 +100,7 @@ class Reader {
   }
 
   value(depth) {
-    if (depth > DEPTH_MAX) throw new RangeError(`found more than ${DEPTH_MAX} lists and maps in each other`);
+    if (depth > DEPTH_MAX) throw new RangeError(`found lists and maps nested more than ${DEPTH_MAX} levels deep`);
     const first = this.data.readUInt8(this.at);
     let size = this.#header(LIST, first);
     if (size !== undefined) {

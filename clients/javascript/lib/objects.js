@@ -1,4 +1,4 @@
-// Objects: contents of any size, sent and read in pieces that go on after a cut.
+// Objects: content of any size, uploaded and downloaded in chunks. A transfer resumes after a lost connection.
 import { createHash, randomUUID } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, rename, rm } from "node:fs/promises";
@@ -16,21 +16,21 @@ import { after } from "./timers.js";
 
 const CHUNK_BYTES = 1 << 20;
 const KEY_BYTES_MAX = 1024;
-const SILENCE_MS = 15_000; // for the entry, with which a download starts
-const COMMIT_BYTES_PER_MS = 20_000; // a gateway may have to read all of it once more
+const ENTRY_TIMEOUT_MS = 15_000; // timeout for the entry, which is the first message of a download
+const COMMIT_BYTES_PER_MS = 20_000; // a gateway may have to read the whole object again to commit it
 
 export async function upload(calls, key, source, options) {
   const labels = labelsTo(options.labels, "labels");
   const ifRevision = integerTo(options.ifRevision, "if_revision");
   if (new Attempts(calls.gateways, calls.timeoutMs).needsProbe) {
-    await calls.read(StorageService.method.readMany, {}); // a small call leaves a frozen gateway
+    await calls.read(StorageService.method.readMany, {}); // a small call fails over from a frozen gateway
   }
-  const whole = createHash("sha256");
+  const hash = createHash("sha256");
   const chunks = [];
   const sender = new ChunkSender(calls, key);
   try {
     for await (const chunk of chunksOf(source)) {
-      whole.update(chunk);
+      hash.update(chunk);
       chunks.push(await sender.send(chunk));
     }
   } finally {
@@ -41,7 +41,7 @@ export async function upload(calls, key, source, options) {
   const fields = {
     key,
     chunks,
-    sha256: whole.digest(),
+    sha256: hash.digest(),
     contentType: options.contentType,
     labels,
     ifRevision,
@@ -51,7 +51,7 @@ export async function upload(calls, key, source, options) {
   return entryOf((await calls.change(ObjectService.method.commit, fields, { workMs })).entry);
 }
 
-/** Sends one chunk after the other. After a cut, only the one without a receipt goes again. */
+/** Sends one chunk at a time. After a lost connection, only the chunk without a receipt is resent. */
 class ChunkSender {
   #attempts;
   #call;
@@ -64,11 +64,11 @@ class ChunkSender {
   }
 
   async send(data) {
-    this.#attempts.succeeded({ isSlow: true }); // however long the source took
+    this.#attempts.succeeded({ isSlow: true }); // time spent reading the source does not count
     for (;;) {
       if (!this.#call) {
         const [gateway, metadata] = await this.#attempts.begin();
-        // With the key, a site that may not store it refuses the first chunk. The commit refuses a longer one.
+        // The header lets a site that may not store this key reject the first chunk. The commit rejects a longer key.
         const headers = metadata.clone();
         if (this.#key.length <= KEY_BYTES_MAX) headers.set("object-key-bin", this.#key);
         this.#call = gateway.stream(ObjectService.method.putChunks, headers);
@@ -84,14 +84,14 @@ class ChunkSender {
   }
 
   async #exchange(data) {
-    const silenceMs = this.#attempts.transferMs();
-    const late = new Silent(`a chunk was not confirmed within ${seconds(silenceMs)} s`);
-    const timer = after(silenceMs, () => this.#call.destroy(late));
+    const timeoutMs = this.#attempts.transferMs();
+    const timeoutError = new Silent(`a chunk was not confirmed within ${seconds(timeoutMs)} s`);
+    const timer = after(timeoutMs, () => this.#call.destroy(timeoutError));
     try {
       this.#call.write(serialize(ObjectService.method.putChunks, create(PutChunksRequestSchema, { data })));
-      const answer = await this.#receipts.next();
-      if (answer.done) throw new Unknown("the gateway ended the upload");
-      return answer.value.receipt;
+      const response = await this.#receipts.next();
+      if (response.done) throw new Unknown("the gateway ended the upload");
+      return response.value.receipt;
     } finally {
       clearTimeout(timer);
     }
@@ -103,26 +103,26 @@ class ChunkSender {
   }
 }
 
-/** 1 MiB each, and what is left. */
+/** Yields the source in chunks of 1 MiB. The last one may be smaller. */
 async function* chunksOf(source) {
   const parts = typeof source === "string" || source instanceof URL ? createReadStream(source) : source;
-  let held = [];
+  let buffered = [];
   let size = 0;
   for await (let part of parts instanceof Uint8Array ? [parts] : parts) {
     if (!(part instanceof Uint8Array)) throw new TypeError(`found a part of type ${typeof part}, expected bytes`);
     while (size + part.length >= CHUNK_BYTES) {
-      yield Buffer.concat([...held, part.subarray(0, CHUNK_BYTES - size)]);
+      yield Buffer.concat([...buffered, part.subarray(0, CHUNK_BYTES - size)]);
       part = part.subarray(CHUNK_BYTES - size);
-      held = [];
+      buffered = [];
       size = 0;
     }
-    held.push(part);
+    buffered.push(part);
     size += part.length;
   }
-  if (size) yield Buffer.concat(held);
+  if (size) yield Buffer.concat(buffered);
 }
 
-/** The entry, then bytes in order. After a cut it goes on with the same version. */
+/** Yields the entry, then the bytes in order. After a lost connection, it resumes with the same version. */
 export async function* contents(calls, key, { revision, offset = 0, length } = {}) {
   const address = { key, revision: integerTo(revision, "address.revision") };
   const request = create(DownloadRequestSchema, {
@@ -131,8 +131,8 @@ export async function* contents(calls, key, { revision, offset = 0, length } = {
     length: integerTo(length, "length"),
   });
   const attempts = new Attempts(calls.gateways, calls.timeoutMs);
-  let isTold = false;
-  const nextTimeoutMs = () => (isTold ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS));
+  let hasEntry = false;
+  const nextTimeoutMs = () => (hasEntry ? attempts.transferMs() : attempts.responseTimeoutMs(ENTRY_TIMEOUT_MS));
   for (;;) {
     const [gateway, metadata] = await attempts.begin();
     try {
@@ -142,10 +142,10 @@ export async function* contents(calls, key, { revision, offset = 0, length } = {
           request.offset += BigInt(part.value.length);
           if (length !== undefined) request.length -= BigInt(part.value.length);
           yield part.value;
-        } else if (isTold) {
-          continue; // every retry starts with the entry, which is no progress
+        } else if (hasEntry) {
+          continue; // every retry starts with the entry, which does not count as progress
         } else {
-          isTold = true;
+          hasEntry = true;
           request.address.revision = part.value.address.revision;
           yield entryOf(part.value);
         }
@@ -158,7 +158,7 @@ export async function* contents(calls, key, { revision, offset = 0, length } = {
   }
 }
 
-/** Bytes alone, for a stream. `end`: the last byte, as in `fs.createReadStream`. */
+/** Yields only the bytes, for a stream. `end` is the last byte, as in `fs.createReadStream`. */
 export async function* bytesOf(calls, key, { start = 0, end, revision }) {
   const length = end === undefined ? undefined : BigInt(end) - BigInt(start) + 1n;
   const parts = contents(calls, key, { revision, offset: start, length });
@@ -166,23 +166,25 @@ export async function* bytesOf(calls, key, { start = 0, end, revision }) {
   yield* parts;
 }
 
-/** Into a file, which is there as a whole at the end. */
+/** Downloads an object to a file, which is complete when this resolves. */
 export async function download(calls, key, target, { revision } = {}) {
   const partial = join(dirname(target), `.${basename(target)}.${randomUUID()}.part`);
-  const whole = createHash("sha256");
+  const hash = createHash("sha256");
   const file = await open(partial, "wx");
   try {
     const parts = contents(calls, key, { revision });
     const entry = (await parts.next()).value;
     for await (const part of parts) {
-      whole.update(part);
+      hash.update(part);
       await file.writeFile(part);
     }
     await file.close();
-    const found = whole.digest();
-    if (entry.sha256 && !found.equals(entry.sha256)) {
+    const digest = hash.digest();
+    if (entry.sha256 && !digest.equals(entry.sha256)) {
       const expected = entry.sha256.toString("hex");
-      throw new EdgeGatewayError(`${key} came damaged: found SHA-256 ${found.toString("hex")}, expected ${expected}`);
+      throw new EdgeGatewayError(
+        `${key} was corrupted in transfer: found SHA-256 ${digest.toString("hex")}, expected ${expected}`,
+      );
     }
     await rename(partial, target);
     return entry;

@@ -1,14 +1,14 @@
-// Lets writes that are on their way at the same time share a call, each with an answer of its own.
+// Batches concurrent writes into one call. Each write gets its own result.
 import { create } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { StorageService, WriteResponseSchema } from "./generated/storage_service_pb.js";
 import { Silent, errorOfStatus } from "./errors.js";
 
-const GATHER_MS = 20; // that writes wait at most for the answer to others
-const WRITES_MAX = 100; // in a call
+const GATHER_MS = 20; // maximum time that a write waits for the response to earlier writes
+const WRITES_MAX = 100; // maximum number of writes in one call
 const BYTES_MAX = 1 << 20;
 
-/** Of one gateway. Who writes alone waits for nobody. */
+/** Batches the writes to one gateway. A write does not wait if no other write is in flight. */
 export class SharedWrites {
   #gateway;
   #waiting = [];
@@ -20,7 +20,7 @@ export class SharedWrites {
     this.#gateway = gateway;
   }
 
-  /** As `Gateway.ask`. `request`: the bytes of a WriteRequest. */
+  /** Sends a write, like `Gateway.call`. `request` is a serialized WriteRequest. */
   write(request, metadata, timeoutMs) {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ request, size: request.length, metadata, timeoutMs, resolve, reject });
@@ -29,7 +29,7 @@ export class SharedWrites {
     });
   }
 
-  /** All that are here. */
+  /** Sends all queued writes. */
   #send() {
     clearImmediate(this.#immediate);
     clearTimeout(this.#timer);
@@ -38,22 +38,22 @@ export class SharedWrites {
       let [count, size] = [0, 0];
       do size += this.#waiting[count++].size;
       while (count < Math.min(WRITES_MAX, this.#waiting.length) && size + this.#waiting[count].size <= BYTES_MAX);
-      this.#ask(this.#waiting.splice(0, count));
+      this.#sendBatch(this.#waiting.splice(0, count));
     }
   }
 
-  async #ask(group) {
-    const timeoutMs = Math.max(...group.map((one) => one.timeoutMs));
-    const timers = group.filter((one) => one.timeoutMs < timeoutMs).map(expire);
+  async #sendBatch(batch) {
+    const timeoutMs = Math.max(...batch.map((write) => write.timeoutMs));
+    const timers = batch.filter((write) => write.timeoutMs < timeoutMs).map(expire);
     this.#calls += 1;
     try {
-      const results = await this.#results(group, timeoutMs);
-      for (const [at, { case: kind, value }] of results.entries()) {
-        if (kind === "revision") group[at].resolve(create(WriteResponseSchema, { revision: value }));
-        else group[at].reject(errorOfStatus(value));
+      const results = await this.#results(batch, timeoutMs);
+      for (const [index, { case: kind, value }] of results.entries()) {
+        if (kind === "revision") batch[index].resolve(create(WriteResponseSchema, { revision: value }));
+        else batch[index].reject(errorOfStatus(value));
       }
     } catch (error) {
-      for (const one of group) one.reject(error);
+      for (const write of batch) write.reject(error);
     } finally {
       timers.forEach(clearTimeout);
       this.#calls -= 1;
@@ -61,22 +61,22 @@ export class SharedWrites {
     }
   }
 
-  async #results(group, timeoutMs) {
+  async #results(batch, timeoutMs) {
     const { write, writeEach } = StorageService.method;
-    const [{ request, metadata }] = group.slice(-1);
-    if (group.length === 1) {
-      const { revision } = await this.#gateway.ask(write, request, metadata, timeoutMs);
+    const [{ request, metadata }] = batch.slice(-1);
+    if (batch.length === 1) {
+      const { revision } = await this.#gateway.call(write, request, metadata, timeoutMs);
       return [{ case: "revision", value: revision }];
     }
-    const each = new BinaryWriter();
-    for (const waiting of group) {
-      each.tag(writeEach.input.field.writes.number, WireType.LengthDelimited).bytes(waiting.request);
+    const writer = new BinaryWriter();
+    for (const waiting of batch) {
+      writer.tag(writeEach.input.field.writes.number, WireType.LengthDelimited).bytes(waiting.request);
     }
-    const answer = await this.#gateway.ask(writeEach, each.finish(), metadata, timeoutMs);
-    return answer.results.map((one) => one.result);
+    const response = await this.#gateway.call(writeEach, writer.finish(), metadata, timeoutMs);
+    return response.results.map((item) => item.result);
   }
 }
 
 function expire({ reject, timeoutMs }) {
-  return setTimeout(() => reject(new Silent(`no answer within ${timeoutMs / 1000} s`)), timeoutMs);
+  return setTimeout(() => reject(new Silent(`no response within ${timeoutMs / 1000} s`)), timeoutMs);
 }

@@ -1,4 +1,4 @@
-// Tags of the gateway that is asked, between programs and the schema.
+// Converts a gateway's tags, readings and values to and from protobuf messages.
 import { timestampDate } from "@bufbuild/protobuf/wkt";
 import { INT64_MAX, UINT64_MAX, exact, formatJson, integerTo, parseJson } from "./limits.js";
 
@@ -24,7 +24,7 @@ function valueOf({ case: kind, value }) {
 }
 
 export function valueTo(value) {
-  const kind = (name, one = value) => ({ kind: { case: name, value: one } });
+  const kind = (name, content = value) => ({ kind: { case: name, value: content } });
   if (typeof value === "boolean") return kind("truth");
   if (typeof value === "string") return kind("text");
   if (value instanceof Uint8Array) return kind("data");

@@ -1,4 +1,4 @@
-// Clocks and time limits.
+// Clocks and timeouts.
 import { uptime } from "node:os";
 
 const DELAY_MAX_MS = 2 ** 31 - 1; // Node.js would run a longer timer at once
@@ -15,12 +15,12 @@ export function nowMs() {
   return performance.now() + suspendedMs;
 }
 
-/** As `setTimeout`, for any delay. */
+/** Like `setTimeout`, but accepts any delay. */
 export const after = (delayMs, callback) => setTimeout(callback, Math.min(delayMs, DELAY_MAX_MS));
 
-/** Resolves to whether `promise` was fulfilled within the time. Throws if it was rejected. */
-export function settles(promise, withinMs) {
+/** Resolves to whether `promise` was fulfilled within `withinMs`. Throws if it was rejected. */
+export function resolvesWithin(promise, withinMs) {
   let timer;
-  const late = new Promise((resolve) => (timer = after(withinMs, () => resolve(false))));
-  return Promise.race([promise.then(() => true), late]).finally(() => clearTimeout(timer));
+  const timeout = new Promise((resolve) => (timer = after(withinMs, () => resolve(false))));
+  return Promise.race([promise.then(() => true), timeout]).finally(() => clearTimeout(timer));
 }

@@ -1,4 +1,4 @@
-// Watches that go on at another gateway, and miss nothing.
+// Watches that resume on another gateway without missing a change.
 import { create } from "@bufbuild/protobuf";
 import { Attempts } from "./attempts.js";
 import { entryOf } from "./entries.js";
@@ -7,12 +7,12 @@ import { messagesOf } from "./gateways.js";
 import { StorageService, WatchRequestSchema } from "./generated/storage_service_pb.js";
 import { exact, integerTo } from "./limits.js";
 
-const HEARTBEAT_MS = 2_000; // between two messages of an idle watch
-const SILENCE_MS = 6_000; // until another gateway is asked
+const HEARTBEAT_MS = 2_000; // interval between the messages of an idle watch
+const IDLE_TIMEOUT_MS = 6_000; // idle timeout before another gateway is tried
 
 /**
- * `for await` each change; a loop that ends leaves it open, `close` ends it. After an `Unavailable` it can be asked
- * again, and still misses nothing.
+ * Iterate over the changes with `for await`. Leaving the loop keeps the watch open; `close` ends it. After an
+ * `Unavailable`, the caller can iterate again without missing a change.
  */
 export class Watch {
   #calls;
@@ -21,16 +21,16 @@ export class Watch {
   #waiting = [];
   #call;
   #isClosed = false;
-  #heard = 0;
+  #receivedRevision = 0;
 
-  /** Resolves once it watches. */
+  /** Resolves when the watch is open. */
   static async open(calls, prefixes, fromRevision) {
     const watch = new Watch();
     const ranges = prefixes.map((prefix) => ({ range: { case: "prefix", value: prefix } }));
     watch.#calls = calls;
     watch.#request = create(WatchRequestSchema, { ranges, fromRevision: integerTo(fromRevision, "from_revision") });
-    await watch.#hear();
-    watch.revision = watch.#heard;
+    await watch.#receive();
+    watch.revision = watch.#receivedRevision;
     return watch;
   }
 
@@ -40,15 +40,15 @@ export class Watch {
 
   async next() {
     while (!this.#waiting.length) {
-      this.revision = this.#heard;
-      if (!(await this.#hear())) return { done: true, value: undefined };
+      this.revision = this.#receivedRevision;
+      if (!(await this.#receive())) return { done: true, value: undefined };
     }
     return { done: false, value: this.#waiting.shift() };
   }
 
-  /** Whether it goes on. */
-  async #hear() {
-    this.#responses ??= this.#follow();
+  /** Receives one response and queues its changes. Resolves to false if the watch has ended. */
+  async #receive() {
+    this.#responses ??= this.#stream();
     let next;
     try {
       next = await this.#responses.next();
@@ -57,11 +57,11 @@ export class Watch {
       throw error;
     }
     if (next.done) return false;
-    this.#heard = exact(next.value.revision);
+    this.#receivedRevision = exact(next.value.revision);
     for (const { entry, isDeleted } of next.value.changes) {
       this.#waiting.push({
         key: entry.address.key,
-        revision: this.#heard,
+        revision: this.#receivedRevision,
         entry: isDeleted ? undefined : entryOf(entry),
       });
     }
@@ -73,22 +73,24 @@ export class Watch {
     this.#call?.cancel();
   }
 
-  async *#follow() {
+  async *#stream() {
     const attempts = new Attempts(this.#calls.gateways, this.#calls.timeoutMs);
-    // A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+    // A gateway that has lost the store opens a watch and then fails it, so reopening may not count as progress.
     let openingCounts = true;
     let isOpen;
-    let isSlow = false; // the last stream fell silent, so a large message may be due
+    let isSlow = false; // the last stream timed out, so a large message may be due
     const nextTimeoutMs = () => {
-      const waitMs = isOpen && isSlow ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS);
-      return isOpen && waitMs < SILENCE_MS ? Math.min(SILENCE_MS, Math.max(waitMs, 1_000) + HEARTBEAT_MS) : waitMs;
+      const waitMs = isOpen && isSlow ? attempts.transferMs() : attempts.responseTimeoutMs(IDLE_TIMEOUT_MS);
+      return isOpen && waitMs < IDLE_TIMEOUT_MS
+        ? Math.min(IDLE_TIMEOUT_MS, Math.max(waitMs, 1_000) + HEARTBEAT_MS)
+        : waitMs;
     };
     while (!this.#isClosed) {
       const [gateway, metadata] = await attempts.begin();
       isOpen = false;
       try {
         this.#call = gateway.stream(StorageService.method.watch, metadata, this.#request);
-        let parts = []; // of a revision with many changes: it is told whole
+        let parts = []; // a revision with many changes arrives in parts, but is yielded as a whole
         for await (const response of messagesOf(this.#call, gateway.address, nextTimeoutMs)) {
           const isProgress = isOpen || openingCounts;
           isSlow &&= !isOpen || response.isPart;

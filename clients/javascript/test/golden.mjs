@@ -1,4 +1,4 @@
-// Reads and writes the bytes in proto/golden: prints the names of those where it does not agree.
+// Decodes and encodes the messages in proto/golden. Prints the name of each, with an error if the SDK disagrees.
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { equals, fromBinary, fromJson } from "@bufbuild/protobuf";
@@ -15,7 +15,7 @@ for (const golden of JSON.parse(await readFile(file, "utf8"))) {
     assert(equals(kind, decode(kind, data), message));
     assert.equal(encode(kind, message).toString("hex"), golden.message_pack);
     if (golden.also) assert(equals(kind, decode(kind, Buffer.from(golden.also, "hex")), message));
-    plainDecode(data); // by a library that knows nothing of the schema
+    plainDecode(data); // a library without the schema must be able to decode it too
     console.log(JSON.stringify({ name: golden.name, fault: "" }));
   } catch (error) {
     console.log(JSON.stringify({ name: golden.name, fault: error.stack }));

@@ -1,4 +1,4 @@
-// Checks input that @msgpack/msgpack alone would accept, change, or exhaust the memory with.
+// Checks input that @msgpack/msgpack alone would accept or alter, or that would make it run out of memory.
 import assert from "node:assert/strict";
 import { create } from "@bufbuild/protobuf";
 import { decode, encode, schema } from "../lib/index.js";
@@ -6,7 +6,7 @@ import { decode, encode, schema } from "../lib/index.js";
 const kind = schema.StorageAddressSchema;
 for (const [hex, name, message] of [
   ["8101c1", "RangeError", /0xc1 at 2/],
-  ["8080", "RangeError", /1 bytes behind the message/],
+  ["8080", "RangeError", /1 bytes after the message/],
   ["8101d9056162", "RangeError", /bytes at the end/],
   ["dcffff".repeat(30000), "RangeError", /more than 64/],
   ["8101a1ff", "TypeError", /utf-8/],

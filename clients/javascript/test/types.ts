@@ -1,4 +1,4 @@
-// A program that uses every part as its type says. It is compiled, not run.
+// A program that uses the API according to its type declarations. It is compiled, not run.
 import { Changed, Client, allOf, decode, encode, label, not, schema } from "edge-gateway-client";
 import type { Entry, Reading } from "edge-gateway-client";
 
@@ -9,12 +9,12 @@ const revision: number = await client.write("a", "1", {
   labels: { line: 3, at: new Date() },
 });
 const where = allOf(label("line").is(3), not(label("result").beginsWith("pass")));
-for await (const one of client.query("a/", where, { sort: ["-@written_at"], minRevision: revision }))
-  one.value?.toString();
+for await (const match of client.query("a/", where, { sort: ["-@written_at"], minRevision: revision }))
+  match.value?.toString();
 for await (const change of await client.watch("a/")) change.entry?.labels["line"];
 const listing = await client.listAll("a/", { keysOnly: true });
 await client.watch("a/", { fromRevision: listing.revision + 1 });
-(await client.queryAll("a/", where, { pageSize: 10 })).entries.map((found) => found.key);
+(await client.queryAll("a/", where, { pageSize: 10 })).entries.map((match) => match.key);
 const lease = await client.lease(10, { onLost: (error) => console.log(error.field) });
 await client.write("here", "", { lease: lease.id, ifRevision: 0n });
 const held: boolean = await client.transact([{ key: "a", revision: 0 }], [{ key: "a", value: "1" }, "b"]);
@@ -24,6 +24,6 @@ const readings: Reading[] = await client.readTags(["press/force"]);
 const packed: Buffer = encode(schema.EntrySchema, decode(schema.EntrySchema, new Uint8Array()));
 // @ts-expect-error a condition has a revision or a value
 await client.transact([{ key: "a" }], []);
-// @ts-expect-error filters are made by `label`
+// @ts-expect-error filters are created with `label`
 client.query("a/", { line: 3 });
 void [held, readings, packed];

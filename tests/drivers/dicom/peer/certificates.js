@@ -1,4 +1,4 @@
-// Options of dcmjs-dimse for TLS with certificates of both ends; `files` names them: ca, cert and key. Without: none.
+// Returns the dcmjs-dimse options for mutual TLS. `files` has the paths ca, cert and key. Without it, TLS is off.
 const { readFileSync } = require("fs");
 
 exports.securityOptions = (files) => {

@@ -1,5 +1,5 @@
-// perform.js JSON: a modality on loopback that begins (verb "create") or changes ("set") a performed procedure step,
-// and prints the status that it gets. `tls` names files: ca, cert and key.
+// perform.js JSON: a modality on loopback that starts (verb "create") or updates ("set") a performed procedure step,
+// and prints the response status. `tls` has the file paths ca, cert and key.
 const { Client, Dataset, requests } = require("dcmjs-dimse");
 const { securityOptions } = require("./certificates");
 const CLASS = "1.2.840.10008.3.1.2.3.3";
@@ -14,9 +14,9 @@ request.setDataset(
     ...(verb === "create" ? { ScheduledStepAttributesSequence: steps, Modality: "CT" } : {}),
   }),
 );
-let answer = -1;
+let responseStatus = -1;
 request.on("response", (response) => {
-  if (response.getStatus() !== 0xff00) answer = response.getStatus();
+  if (response.getStatus() !== 0xff00) responseStatus = response.getStatus();
 });
 const client = new Client();
 client.addRequest(request);
@@ -26,7 +26,7 @@ client.on("networkError", (error) => {
 });
 client.on("associationRejected", () => process.exit(2));
 client.on("closed", () => {
-  console.log(answer);
+  console.log(responseStatus);
   process.exit(0);
 });
 client.send("127.0.0.1", port, title, "GATEWAY", securityOptions(tls));

@@ -1,10 +1,10 @@
-// ris.js PORT [FILES]: takes performed procedure steps, and prints each as a line of JSON. It knows each instance once, and says
-// so (0111) where it is created again.
+// ris.js PORT [FILES]: receives performed procedure steps, and prints each as a line of JSON. It responds with the
+// status 0111 (duplicate instance) if an instance is created twice.
 const { Server, Scp, constants, responses } = require("dcmjs-dimse");
 const { PresentationContextResult, Status } = constants;
 const { securityOptions } = require("./certificates");
 const CLASS = "1.2.840.10008.3.1.2.3.3";
-const known = new Set();
+const instances = new Set();
 
 class Ris extends Scp {
   associationRequested(association) {
@@ -22,9 +22,9 @@ class Ris extends Scp {
   take(verb, instance, request, response, callback) {
     const { PerformedProcedureStepStatus: status, PatientName: name } = request.getDataset().getElements();
     console.log(JSON.stringify({ verb, instance, status, name }));
-    const isWrong = known.has(instance) === (verb === "create");
-    known.add(instance);
-    response.setStatus(isWrong ? (verb === "create" ? 0x0111 : 0x0112) : Status.Success);
+    const isInvalid = instances.has(instance) === (verb === "create");
+    instances.add(instance);
+    response.setStatus(isInvalid ? (verb === "create" ? 0x0111 : 0x0112) : Status.Success);
     callback(response);
   }
 

@@ -25,13 +25,13 @@ import org.hl7.fhir.r4.model.StructureDefinition;
 import org.hl7.fhir.r4.model.ValueSet;
 
 /**
- * The engine of the official validator, offline. Verdicts FOLDER: with the definitions in this folder.
- * Reads a line "FILE" or "FILE PROFILE" each and answers with a line: the milliseconds of the processor, then what it
- * finds, as [severity, place, id of the message, message].
+ * Runs the engine of the official validator offline. "Verdicts FOLDER" also loads the definitions in that folder.
+ * For each input line "FILE" or "FILE PROFILE", it prints one line: the CPU time in milliseconds, then the issues
+ * found, as [severity, location, message id, message].
  */
 public class Verdicts {
   public static void main(String[] arguments) throws Exception {
-    PrintStream answers = new PrintStream(System.out, true, StandardCharsets.UTF_8);
+    PrintStream output = new PrintStream(System.out, true, StandardCharsets.UTF_8);
     System.setOut(System.err);
     FhirContext context = FhirContext.forR4();
     PrePopulatedValidationSupport added = new PrePopulatedValidationSupport(context);
@@ -40,10 +40,10 @@ public class Verdicts {
         for (Path file : (Iterable<Path>) files.sorted()::iterator) {
           String name = file.getFileName().toString();
           if (!name.endsWith(".json") || !name.matches("(StructureDefinition|ValueSet|CodeSystem)-.*")) continue;
-          IBaseResource one = context.newJsonParser().parseResource(Files.readString(file));
-          if (one instanceof StructureDefinition) added.addStructureDefinition(one);
-          if (one instanceof ValueSet) added.addValueSet(one);
-          if (one instanceof CodeSystem) added.addCodeSystem(one);
+          IBaseResource resource = context.newJsonParser().parseResource(Files.readString(file));
+          if (resource instanceof StructureDefinition) added.addStructureDefinition(resource);
+          if (resource instanceof ValueSet) added.addValueSet(resource);
+          if (resource instanceof CodeSystem) added.addCodeSystem(resource);
         }
       }
     }
@@ -55,24 +55,24 @@ public class Verdicts {
     FhirValidator validator = context.newValidator();
     validator.registerValidatorModule(module);
     Gson gson = new Gson();
-    BufferedReader asked = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-    for (String line = asked.readLine(); line != null; line = asked.readLine()) {
-      String[] words = line.split(" ");
+    BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+    for (String line = input.readLine(); line != null; line = input.readLine()) {
+      String[] fields = line.split(" ");
       ValidationOptions options = new ValidationOptions();
-      for (int number = 1; number < words.length; number++) options.addProfile(words[number]);
-      String text = Files.readString(Path.of(words[0]));
+      for (int number = 1; number < fields.length; number++) options.addProfile(fields[number]);
+      String text = Files.readString(Path.of(fields[0]));
       long started = java.lang.management.ManagementFactory.getThreadMXBean().getCurrentThreadCpuTime();
-      List<Object> found = new ArrayList<>();
+      List<Object> results = new ArrayList<>();
       try {
-        for (SingleValidationMessage one : validator.validateWithResult(text, options).getMessages())
-          found.add(List.of(String.valueOf(one.getSeverity()), String.valueOf(one.getLocationString()),
-              String.valueOf(one.getMessageId()), String.valueOf(one.getMessage())));
-      } catch (RuntimeException error) { // null as a value, among others
-        found.add(List.of("FATAL", "", "gives up", String.valueOf(error)));
+        for (SingleValidationMessage issue : validator.validateWithResult(text, options).getMessages())
+          results.add(List.of(String.valueOf(issue.getSeverity()), String.valueOf(issue.getLocationString()),
+              String.valueOf(issue.getMessageId()), String.valueOf(issue.getMessage())));
+      } catch (RuntimeException error) { // for example, if a value is null
+        results.add(List.of("FATAL", "", "gives up", String.valueOf(error)));
       }
       long spent = java.lang.management.ManagementFactory.getThreadMXBean().getCurrentThreadCpuTime() - started;
-      found.add(0, spent / 1e6);
-      answers.println(gson.toJson(found));
+      results.add(0, spent / 1e6);
+      output.println(gson.toJson(results));
     }
   }
 }

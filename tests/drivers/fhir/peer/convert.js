@@ -1,5 +1,5 @@
-// Each line of the input is a resource as {json, xml}; for each a line with the first as XML and the second as JSON,
-// as the package `fhir` converts them.
+// Each input line is a resource as {json, xml}. For each, prints a line with `json` converted to XML and `xml`
+// converted to JSON by the package `fhir`.
 const { Fhir } = require('fhir');
 const fhir = new Fhir();
 const lines = require('fs').readFileSync(0, 'utf8').split('\n').filter(Boolean);

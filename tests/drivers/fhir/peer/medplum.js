@@ -1,4 +1,4 @@
-// Reads {resource, profile} on each line; a line for each with the µs of CPU that @medplum/core takes to validate it.
+// For each input line {resource, profile}, prints the CPU time in µs that @medplum/core takes to validate it.
 const medplum = require('@medplum/core');
 const { readJson } = require('@medplum/definitions');
 const lines = require('fs').readFileSync(0, 'utf8').split('\n').filter(Boolean);
@@ -9,9 +9,9 @@ const profiles = readJson('fhir/r4/profiles-others.json').entry.map((entry) => e
 
 for (const line of lines) {
   const { resource, profile, count, rounds } = JSON.parse(line);
-  const options = { profile: profiles.find((one) => one.url === profile) };
+  const options = { profile: profiles.find((definition) => definition.url === profile) };
   let best = Infinity;
-  for (let round = 0; round <= rounds; round++) { // the first one warms it up
+  for (let round = 0; round <= rounds; round++) { // the first round is a warm-up
     const before = process.cpuUsage();
     for (let time = 0; time < count; time++) medplum.validateResource(resource, options);
     const used = process.cpuUsage(before);

@@ -1,5 +1,5 @@
-// Each line of the input is a text with a resource; for each a line with the errors that @medplum/core and the package `fhir` find
-// in it, as {core: [text], fhir: [text]}. Arguments: files with further StructureDefinitions.
+// Each input line is a JSON string that contains a resource. For each, prints the errors that @medplum/core and the
+// package `fhir` find, as {core: [text], fhir: [text]}. The arguments are files with additional StructureDefinitions.
 const fs = require('fs');
 const medplum = require('@medplum/core');
 const { readJson } = require('@medplum/definitions');
@@ -8,32 +8,32 @@ const { Fhir } = require('fhir');
 for (const name of ['profiles-types', 'profiles-resources']) {
   medplum.indexStructureDefinitionBundle(readJson(`fhir/r4/${name}.json`));
 }
-const own = process.argv.slice(2).map((file) => JSON.parse(fs.readFileSync(file, 'utf8')));
+const custom = process.argv.slice(2).map((file) => JSON.parse(fs.readFileSync(file, 'utf8')));
 const profiles = new Map();
-for (const one of [...readJson('fhir/r4/profiles-others.json').entry.map((entry) => entry.resource), ...own]) {
-  profiles.set(one.url, one);
+for (const profile of [...readJson('fhir/r4/profiles-others.json').entry.map((entry) => entry.resource), ...custom]) {
+  profiles.set(profile.url, profile);
 }
 const fhir = new Fhir();
 
 function byCore(resource) {
-  const wanted = ((resource.meta && resource.meta.profile) || []).filter((url) => profiles.has(url));
-  const found = [];
-  for (const profile of wanted.length ? wanted.map((url) => profiles.get(url)) : [undefined]) {
+  const declared = ((resource.meta && resource.meta.profile) || []).filter((url) => profiles.has(url));
+  const errors = [];
+  for (const profile of declared.length ? declared.map((url) => profiles.get(url)) : [undefined]) {
     try {
       medplum.validateResource(resource, { profile });
     } catch (error) {
       const issues = (error.outcome && error.outcome.issue) || [{ details: { text: String(error) } }];
-      found.push(...issues.map((one) => `${one.details.text} at ${(one.expression || [''])[0]}`));
+      errors.push(...issues.map((issue) => `${issue.details.text} at ${(issue.expression || [''])[0]}`));
     }
   }
-  return found;
+  return errors;
 }
 
 function byFhir(text) {
   try {
     const { messages } = fhir.validate(text, { errorOnUnexpected: true });
-    const errors = messages.filter((one) => one.severity === 'error' || one.severity === 'fatal');
-    return errors.map((one) => `${one.message} at ${one.location}`);
+    const errors = messages.filter((issue) => issue.severity === 'error' || issue.severity === 'fatal');
+    return errors.map((issue) => `${issue.message} at ${issue.location}`);
   } catch (error) {
     return [`gives up: ${error}`];
   }

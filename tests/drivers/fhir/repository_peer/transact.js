@@ -1,5 +1,5 @@
-// One transaction on each line of the input, sent twice to a repository of its own, as after an answer that was lost.
-// For each a line: how many resources there are after each time, and what was refused.
+// Each input line is a transaction, which is sent twice to a new repository, as in a retry after a lost response.
+// For each, prints a line with the number of resources after each attempt, and the rejections.
 const { FhirRouter, MemoryRepository } = require('@medplum/fhir-router');
 const { indexSearchParameterBundle, indexStructureDefinitionBundle } = require('@medplum/core');
 const fs = require('fs');
@@ -16,10 +16,10 @@ async function send(line) {
   const refused = [];
   for (const body of [JSON.parse(line), JSON.parse(line)]) {
     const request = { method: 'POST', url: '/', pathname: '', body, params: {}, query: {}, config: { transactions: true } };
-    const [outcome, answer] = await router.handleRequest(request, repository);
-    refused.push(...(answer ? [] : [outcome]).flatMap((one) => one.issue.map((issue) => issue.details.text)));
-    refused.push(...(answer?.entry ?? []).map((one) => one.response.status).filter((status) => !status.startsWith('20')));
-    counts.push([...repository.resources.values()].reduce((sum, one) => sum + one.size, 0));
+    const [outcome, response] = await router.handleRequest(request, repository);
+    refused.push(...(response ? [] : [outcome]).flatMap((failure) => failure.issue.map((issue) => issue.details.text)));
+    refused.push(...(response?.entry ?? []).map((entry) => entry.response.status).filter((status) => !status.startsWith('20')));
+    counts.push([...repository.resources.values()].reduce((sum, byId) => sum + byId.size, 0));
   }
   return { counts, refused };
 }

@@ -16,43 +16,44 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 
 /**
- * "receive LIBRARY PORT" prints READY and the control id of each message that it answers. "send LIBRARY PORT NAME COUNT"
- * sends NAME0, NAME1, … each until its answer comes, and prints "NAME0 AA" for each. LIBRARY: hapi, or hapi-enhanced, which
- * asks for both answers of enhanced mode and takes the first one that comes. Two more arguments of "send" replace MSH-9
- * and the fields after MSH-12. Other receivers: hapi-commit answers CA, hapi-anonymous leaves MSA-2 empty, and hapi-late
- * refuses the message whose id ends in 0 after two seconds.
+ * "receive LIBRARY PORT" prints READY and the control id of each message that it acknowledges.
+ * "send LIBRARY PORT NAME COUNT" sends NAME0, NAME1, …, retries each until it is acknowledged, and prints "NAME0 AA"
+ * for each. LIBRARY is hapi, or hapi-enhanced, which requests both acknowledgements of enhanced mode and accepts the
+ * first to arrive. Two more arguments of "send" replace MSH-9 and the fields after MSH-12. Other receivers: hapi-commit
+ * responds with CA, hapi-anonymous leaves MSA-2 empty, and hapi-late rejects a message whose id ends in 0 after two
+ * seconds.
  */
 public class HapiPeer {
   static final int WAIT_MS = 1000;
 
-  public static void main(String[] words) throws Exception {
+  public static void main(String[] arguments) throws Exception {
     DefaultHapiContext context = new DefaultHapiContext();
-    int port = Integer.parseInt(words[2]);
-    if (words[0].equals("receive")) {
-      receive(context, port, words[1]);
+    int port = Integer.parseInt(arguments[2]);
+    if (arguments[0].equals("receive")) {
+      receive(context, port, arguments[1]);
     } else {
-      String type = words.length > 5 ? words[5] : "ADT^A01^ADT_A01";
-      String wanted = words.length > 6 ? words[6] : words[1].equals("hapi-enhanced") ? "|||AL|AL" : "";
-      send(context, port, words[3], Integer.parseInt(words[4]), type, wanted);
+      String type = arguments.length > 5 ? arguments[5] : "ADT^A01^ADT_A01";
+      String ackFields = arguments.length > 6 ? arguments[6] : arguments[1].equals("hapi-enhanced") ? "|||AL|AL" : "";
+      send(context, port, arguments[3], Integer.parseInt(arguments[4]), type, ackFields);
     }
   }
 
-  static void send(DefaultHapiContext context, int port, String name, int count, String type, String wanted)
+  static void send(DefaultHapiContext context, int port, String name, int count, String type, String ackFields)
       throws Exception {
     Connection connection = null;
     for (int number = 0; number < count; number++) {
       Message message =
           context.getPipeParser().parse(
-              "MSH|^~\\&|" + name + "|WARD|LAB|CLINIC|20260101||" + type + "|" + name + number + "|P|2.5" + wanted
+              "MSH|^~\\&|" + name + "|WARD|LAB|CLINIC|20260101||" + type + "|" + name + number + "|P|2.5" + ackFields
                   + "\rEVN||20260101\rPID|||886420133||DOE^JANE\rPV1||I\r");
-      for (Message answer = null; answer == null; ) {
+      for (Message ack = null; ack == null; ) {
         try {
           if (connection == null) {
             connection = context.newClient("127.0.0.1", port, false);
             connection.getInitiator().setTimeout(WAIT_MS, TimeUnit.MILLISECONDS);
           }
-          answer = connection.getInitiator().sendAndReceive(message);
-          System.out.println(new Terser(answer).get("/MSA-2") + " " + new Terser(answer).get("/MSA-1"));
+          ack = connection.getInitiator().sendAndReceive(message);
+          System.out.println(new Terser(ack).get("/MSA-2") + " " + new Terser(ack).get("/MSA-1"));
         } catch (HL7Exception | LLPException | IOException error) {
           if (connection != null) {
             connection.close();
@@ -81,7 +82,7 @@ public class HapiPeer {
     }
 
     @Override
-    public Message processMessage(Message message, Map<String, Object> about) throws HL7Exception {
+    public Message processMessage(Message message, Map<String, Object> metadata) throws HL7Exception {
       String id = new Terser(message).get("/MSH-10");
       System.out.println(id);
       try {
@@ -89,12 +90,12 @@ public class HapiPeer {
           Thread.sleep(2000);
           return message.generateACK(AcknowledgmentCode.AE, new HL7Exception("unknown patient"));
         }
-        Message answer =
+        Message ack =
             message.generateACK(library.equals("hapi-commit") ? AcknowledgmentCode.CA : AcknowledgmentCode.AA, null);
         if (library.equals("hapi-anonymous")) {
-          new Terser(answer).set("/MSA-2", "");
+          new Terser(ack).set("/MSA-2", "");
         }
-        return answer;
+        return ack;
       } catch (IOException | InterruptedException error) {
         throw new HL7Exception(error);
       }
@@ -106,14 +107,14 @@ public class HapiPeer {
     }
   }
 
-  /** It would listen everywhere. */
+  /** Binds to loopback. By default, HAPI listens on all interfaces. */
   static class LoopbackSockets extends StandardSocketFactory {
     @Override
     public ServerSocket createServerSocket() throws IOException {
       return new ServerSocket() {
         @Override
-        public void bind(SocketAddress place) throws IOException {
-          super.bind(new InetSocketAddress("127.0.0.1", ((InetSocketAddress) place).getPort()));
+        public void bind(SocketAddress address) throws IOException {
+          super.bind(new InetSocketAddress("127.0.0.1", ((InetSocketAddress) address).getPort()));
         }
       };
     }

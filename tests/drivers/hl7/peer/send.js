@@ -1,13 +1,13 @@
-// send.js LIBRARY PORT NAME COUNT: sends messages NAME0, NAME1, … to loopback, each until its answer comes, and prints
-// "NAME0 AA" for each. LIBRARY: medplum, medplum-enhanced (waits for the AA behind the CA), node-hl7.
+// send.js LIBRARY PORT NAME COUNT: sends messages NAME0, NAME1, … to loopback, retries each until it is acknowledged,
+// and prints "NAME0 AA" for each. LIBRARY: medplum, medplum-enhanced (waits for the AA after the CA), node-hl7.
 const [, , library, port, name, count] = process.argv;
 const WAIT_MS = 1000;
 const isEnhanced = library === "medplum-enhanced";
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 function text(id) {
-  const wanted = isEnhanced ? "|||AL|AL" : "";
-  return `MSH|^~\\&|${name}|WARD|LAB|CLINIC|20260101||ORM^O01^ORM_O01|${id}|P|2.5${wanted}\rPID|||886420133||DOE^JANE\r`;
+  const ackFields = isEnhanced ? "|||AL|AL" : "";
+  return `MSH|^~\\&|${name}|WARD|LAB|CLINIC|20260101||ORM^O01^ORM_O01|${id}|P|2.5${ackFields}\rPID|||886420133||DOE^JANE\r`;
 }
 
 function medplum() {
@@ -21,8 +21,8 @@ function medplum() {
     }
     const returnAck = isEnhanced ? ReturnAckCategory.APPLICATION : ReturnAckCategory.FIRST;
     try {
-      const answer = await client.sendAndWait(Hl7Message.parse(text(id)), { returnAck, timeoutMs: WAIT_MS });
-      return answer.getSegment("MSA");
+      const response = await client.sendAndWait(Hl7Message.parse(text(id)), { returnAck, timeoutMs: WAIT_MS });
+      return response.getSegment("MSA");
     } catch (error) {
       client.close().catch(() => {});
       client = undefined;
@@ -36,9 +36,9 @@ function nodeHl7() {
   const client = new Client({ host: "127.0.0.1" });
   return (id) =>
     new Promise((resolve, reject) => {
-      const connection = client.createConnection({ port: Number(port), waitAck: false }, (answer) => {
-        const found = answer.getMessage();
-        end(resolve, { getField: (field) => found.get(`MSA.${field}`).toString() });
+      const connection = client.createConnection({ port: Number(port), waitAck: false }, (response) => {
+        const message = response.getMessage();
+        end(resolve, { getField: (field) => message.get(`MSA.${field}`).toString() });
       });
       const timer = setTimeout(() => end(reject, new Error("no answer")), WAIT_MS);
       const end = (settle, result) => {
@@ -55,9 +55,9 @@ async function main() {
   const send = library === "node-hl7" ? nodeHl7() : medplum();
   for (let number = 0; number < Number(count); number++) {
     const id = `${name}${number}`;
-    for (let answer; !answer; ) {
-      answer = await send(id).catch(() => pause(50));
-      if (answer) console.log(`${answer.getField(2)} ${answer.getField(1)}`);
+    for (let ack; !ack; ) {
+      ack = await send(id).catch(() => pause(50));
+      if (ack) console.log(`${ack.getField(2)} ${ack.getField(1)}`);
     }
   }
   process.exit(0);

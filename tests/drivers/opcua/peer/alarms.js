@@ -1,4 +1,4 @@
-// A SCADA's alarm list: node alarms.js URL. It prints what it saw and what became of its acknowledgements (JSON).
+// A SCADA alarm list: node alarms.js URL. Prints the alarms and the results of its acknowledgements as JSON.
 const {
   acknowledgeAllConditions,
   findActiveConditions,
@@ -8,7 +8,7 @@ const {
   SecurityPolicy,
 } = require("node-opcua");
 
-const line = (alarm) => [
+const summarize = (alarm) => [
   alarm.conditionId.value.toString(),
   alarm.activeState?.id.value,
   alarm.ackedState.id.value,
@@ -33,21 +33,21 @@ async function main(url) {
   const session = await client.createSession();
   const list = await installAlarmMonitoring(session);
   await until(() => list.length === 2);
-  const before = list.alarms().map((one) => line(one.fields)).sort();
-  const high = list.alarms().find((one) => one.conditionId.toString().endsWith(":high"));
-  const seen = { before, method: (await session.findMethodId(high.conditionId, "Acknowledge")).toString() };
-  const act = (what) => session[what](high.conditionId, high.eventId, what).then((status) => status.name);
-  seen.acknowledged = await act("acknowledgeCondition");
-  seen.again = await act("acknowledgeCondition");
-  seen.confirmed = await act("confirmCondition");
-  seen.commented = await act("addCommentCondition");
+  const before = list.alarms().map((alarm) => summarize(alarm.fields)).sort();
+  const high = list.alarms().find((alarm) => alarm.conditionId.toString().endsWith(":high"));
+  const results = { before, method: (await session.findMethodId(high.conditionId, "Acknowledge")).toString() };
+  const act = (method) => session[method](high.conditionId, high.eventId, method).then((status) => status.name);
+  results.acknowledged = await act("acknowledgeCondition");
+  results.again = await act("acknowledgeCondition");
+  results.confirmed = await act("confirmCondition");
+  results.commented = await act("addCommentCondition");
   await until(() => high.fields.comment.value.text === "addCommentCondition");
-  seen.after = line(high.fields);
+  results.after = summarize(high.fields);
   await acknowledgeAllConditions(session, "all");
-  seen.left = (await findActiveConditions(session)).map(line);
+  results.left = (await findActiveConditions(session)).map(summarize);
   await session.close();
   await client.disconnect();
-  console.log(JSON.stringify(seen));
+  console.log(JSON.stringify(results));
   process.exit(0);
 }
 

@@ -1,4 +1,4 @@
-// Connects to a server in each way that its argument says (JSON), reads a node, and prints what it saw (JSON).
+// Connects to a server with each configuration in its argument (JSON), reads a node, and prints the results as JSON.
 const {
   AttributeIds,
   MessageSecurityMode,
@@ -9,56 +9,56 @@ const {
 } = require("node-opcua");
 const fs = require("fs");
 
-async function look(asked) {
+async function connectAndRead(config) {
   const clientCertificateManager = new OPCUACertificateManager({
-    rootFolder: asked.folder,
+    rootFolder: config.folder,
     automaticallyAcceptUnknownCertificate: true,
   });
   const client = OPCUAClient.create({
-    applicationUri: asked.applicationUri,
+    applicationUri: config.applicationUri,
     applicationName: "peer",
-    certificateFile: asked.certificate,
-    privateKeyFile: asked.key,
+    certificateFile: config.certificate,
+    privateKeyFile: config.key,
     clientCertificateManager,
-    securityPolicy: SecurityPolicy[asked.policy],
-    securityMode: MessageSecurityMode[asked.mode],
-    defaultSecureTokenLifetime: asked.lifetimeMs,
+    securityPolicy: SecurityPolicy[config.policy],
+    securityMode: MessageSecurityMode[config.mode],
+    defaultSecureTokenLifetime: config.lifetimeMs,
     connectionStrategy: { maxRetry: 0 },
     endpointMustExist: true,
   });
   let renewals = 0;
   client.on("security_token_renewed", () => renewals++);
-  await client.connect(asked.url);
-  const identity = asked.user
-    ? { type: UserTokenType.UserName, userName: asked.user, password: asked.password }
-    : asked.userCertificate
+  await client.connect(config.url);
+  const identity = config.user
+    ? { type: UserTokenType.UserName, userName: config.user, password: config.password }
+    : config.userCertificate
       ? {
           type: UserTokenType.Certificate,
-          certificateData: fs.readFileSync(asked.userCertificate),
-          privateKey: fs.readFileSync(asked.userKey, "utf8"),
+          certificateData: fs.readFileSync(config.userCertificate),
+          privateKey: fs.readFileSync(config.userKey, "utf8"),
         }
       : undefined;
   const session = await client.createSession(identity);
-  const seen = { reads: 0, renewals: 0, endpoints: [] };
+  const result = { reads: 0, renewals: 0, endpoints: [] };
   do {
-    const answer = await session.read({ nodeId: asked.node, attributeId: AttributeIds.Value });
-    seen.value = answer.value.value;
-    seen.status = answer.statusCode.name;
-    seen.reads++;
-    seen.renewals = renewals;
-  } while (renewals < asked.renewals);
-  seen.endpoints = (await client.getEndpoints()).map((one) => one.endpointUrl);
+    const response = await session.read({ nodeId: config.node, attributeId: AttributeIds.Value });
+    result.value = response.value.value;
+    result.status = response.statusCode.name;
+    result.reads++;
+    result.renewals = renewals;
+  } while (renewals < config.renewals);
+  result.endpoints = (await client.getEndpoints()).map((endpoint) => endpoint.endpointUrl);
   await session.close();
   await client.disconnect();
-  return seen;
+  return result;
 }
 
-async function main(all) {
-  const seen = [];
-  for (const asked of all) {
-    seen.push(await look(asked).catch((error) => ({ error: error.message })));
+async function main(configs) {
+  const results = [];
+  for (const config of configs) {
+    results.push(await connectAndRead(config).catch((error) => ({ error: error.message })));
   }
-  console.log(JSON.stringify(seen));
+  console.log(JSON.stringify(results));
   process.exit(0);
 }
 

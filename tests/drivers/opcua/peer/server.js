@@ -1,5 +1,5 @@
-// A server that is not ours: node server.js PORT FOLDER [USER PASSWORD]. Loopback only; it ends with its input.
-// What it recorded of the ramp is there again after a restart.
+// A third-party server: node server.js PORT FOLDER [USER PASSWORD]. It listens on loopback only, and exits when
+// standard input is closed. The recorded history of the ramp survives a restart.
 const fs = require("node:fs");
 const { DataValue, DataType, OPCUACertificateManager, OPCUAServer, StatusCodes, VariableHistorian } = require("node-opcua");
 
@@ -19,10 +19,10 @@ async function main(port, folder, user, password) {
   });
   await server.initialize();
   const space = server.engine.addressSpace;
-  const own = space.getOwnNamespace();
-  const press = own.addObject({ organizedBy: space.rootFolder.objects, browseName: "Press", nodeId: "s=Press" });
+  const namespace = space.getOwnNamespace();
+  const press = namespace.addObject({ organizedBy: space.rootFolder.objects, browseName: "Press", nodeId: "s=Press" });
   const add = (name, dataType, value, minimumSamplingInterval = 10) =>
-    own.addVariable({
+    namespace.addVariable({
       componentOf: press,
       browseName: name,
       nodeId: `s=${name}`,
@@ -30,7 +30,7 @@ async function main(port, folder, user, password) {
       minimumSamplingInterval,
       value: { dataType: DataType[dataType], value },
     });
-  const ramp = add("Ramp", "Double", 0, 0); // reports each change: sampled each 50 ms, some would be missing
+  const ramp = add("Ramp", "Double", 0, 0); // reports every change: sampling every 50 ms would miss some
   add("Level", "Float", 0.1);
   add("Count", "Int16", 7);
   add("Flag", "Boolean", true);
@@ -55,7 +55,7 @@ async function main(port, folder, user, password) {
   step();
   setInterval(step, 50);
   await server.start();
-  console.log("READY", own.namespaceUri);
+  console.log("READY", namespace.namespaceUri);
   process.stdin.on("end", () => process.exit(0)).resume();
 }
 

@@ -1,5 +1,5 @@
-// A host application that follows edge nodes: "TOPIC HEX" on each line in, one JSON object on each line out:
-// what the message said, and under "faults" what a host would complain about. Built on sparkplug-payload.
+// A host application that tracks edge nodes, built on sparkplug-payload. For each input line "TOPIC HEX", it prints a
+// JSON object with the content of the message and, under "faults", the protocol violations that a host would report.
 "use strict";
 const readline = require("readline");
 const { decodePayload } = require("sparkplug-payload/lib/sparkplugbpayload.js");
@@ -26,14 +26,14 @@ function announce(node, message, device, faults) {
       continue;
     }
     const alias = String(metric.alias);
-    const known = node.metrics.get(alias);
-    if (known && (known.device !== device || known.name !== metric.name))
-      faults.push(`alias ${alias} for ${known.device}/${known.name} and ${device}/${metric.name}`);
+    const existing = node.metrics.get(alias);
+    if (existing && (existing.device !== device || existing.name !== metric.name))
+      faults.push(`alias ${alias} for ${existing.device}/${existing.name} and ${device}/${metric.name}`);
     node.metrics.set(alias, { name: metric.name, type: metric.datatype, device });
   }
 }
 
-function follow(topic, hex) {
+function handleMessage(topic, hex) {
   const [namespace, group, kind, name, device = ""] = topic.split("/");
   const faults = [];
   if (namespace !== "spBv1.0") return { topic, faults: ["another namespace"] };
@@ -64,14 +64,14 @@ function follow(topic, hex) {
   if (kind === "DDATA" && !node.devices.has(device)) faults.push(`DDATA of ${device} before its DBIRTH`);
   if (kind === "DDEATH" && !node.devices.delete(device)) faults.push(`DDEATH of ${device}, which is not alive`);
   const values = (payload.metrics || []).map((metric, index) => {
-    const known = metric.alias === undefined ? null : node.metrics.get(String(metric.alias));
+    const announced = metric.alias === undefined ? null : node.metrics.get(String(metric.alias));
     const isNamed = metric.alias === undefined && node.named.has(`${device}/${metric.name}`);
     if (kind.endsWith("DATA") && !isNamed) {
-      if (!known || known.device !== device) faults.push(`unknown alias ${metric.alias}`);
+      if (!announced || announced.device !== device) faults.push(`unknown alias ${metric.alias}`);
       if (metric.name !== undefined) faults.push(`name ${metric.name} in data`);
     }
     return {
-      name: metric.name !== undefined ? metric.name : known && known.name,
+      name: metric.name !== undefined ? metric.name : announced && announced.name,
       value: metric.value === null || metric.value === undefined ? null : metric.value,
       timestamp: String(metric.timestamp),
       historical: metric.isHistorical === true,
@@ -81,7 +81,7 @@ function follow(topic, hex) {
   return { topic, kind, device, seq, bdSeq: node.bdSeq, values, faults };
 }
 
-const shown = (key, value) => {
+const jsonReplacer = (key, value) => {
   if (value && typeof value === "object" && "low" in value && "high" in value && "unsigned" in value)
     return Number((BigInt(value.high) << 32n) + BigInt(value.low >>> 0));
   return value;
@@ -89,11 +89,11 @@ const shown = (key, value) => {
 
 readline.createInterface({ input: process.stdin }).on("line", (line) => {
   const space = line.lastIndexOf(" ");
-  let said;
+  let result;
   try {
-    said = follow(line.slice(0, space), line.slice(space + 1));
+    result = handleMessage(line.slice(0, space), line.slice(space + 1));
   } catch (error) {
-    said = { topic: line.slice(0, space), faults: [String(error)] };
+    result = { topic: line.slice(0, space), faults: [String(error)] };
   }
-  process.stdout.write(JSON.stringify(said, shown) + "\n");
+  process.stdout.write(JSON.stringify(result, jsonReplacer) + "\n");
 });

@@ -1,14 +1,14 @@
-// Payloads by a stack that is not ours: a JSON request on each line in, a JSON answer on each line out.
-//   {"op": "decode", "hex"}     what sparkplug-payload understands
-//   {"op": "raw", "hex"}        the fields, by the official schema alone
-//   {"op": "encode", "payload"} sparkplug-payload's bytes, as hex
-//   {"op": "write", "message"}  the bytes of the official schema, as hex
+// Encodes and decodes payloads with a third-party stack. For each input line, a JSON request, it prints a JSON response.
+//   {"op": "decode", "hex"}     the payload as decoded by sparkplug-payload
+//   {"op": "raw", "hex"}        the fields as decoded with the official schema alone
+//   {"op": "encode", "payload"} the bytes as encoded by sparkplug-payload, in hex
+//   {"op": "write", "message"}  the bytes as encoded with the official schema, in hex
 "use strict";
 const readline = require("readline");
 const { decodePayload, encodePayload } = require("sparkplug-payload/lib/sparkplugbpayload.js");
 const { Payload } = require("sparkplug-payload/lib/sparkplugPayloadProto.js").org.eclipse.tahu.protobuf;
 
-const shown = (key, value) => {
+const jsonReplacer = (key, value) => {
   if (value && value.type === "Buffer") return { hex: Buffer.from(value.data).toString("hex") };
   if (value instanceof Uint8Array) return { hex: Buffer.from(value).toString("hex") };
   if (value && typeof value === "object" && typeof value.toNumber === "function") return value.toString();
@@ -26,12 +26,12 @@ const operations = {
 };
 
 readline.createInterface({ input: process.stdin }).on("line", (line) => {
-  let answer;
+  let response;
   try {
     const request = JSON.parse(line);
-    answer = { ok: operations[request.op](request) };
+    response = { ok: operations[request.op](request) };
   } catch (error) {
-    answer = { error: String(error) };
+    response = { error: String(error) };
   }
-  process.stdout.write(JSON.stringify(answer, shown) + "\n");
+  process.stdout.write(JSON.stringify(response, jsonReplacer) + "\n");
 });

@@ -1,18 +1,18 @@
-// Reads a line {"files": [...], "expressions": {type: [...]}} and answers each file with a line: for each expression
-// of its type and of "Resource" the values that it has, or {"error": message}.
+// Reads a line {"files": [...], "expressions": {type: [...]}} and prints one line per file. For each expression of the
+// file's resource type and of "Resource", that line has the resulting values, or {"error": message}.
 const fs = require('fs');
 const readline = require('readline');
 const fhirpath = require('fhirpath');
 const r4 = require('fhirpath/fhir-context/r4');
 
 const compiled = new Map();
-let current; // the resource that is asked now
+let current; // the resource that is being evaluated
 
-// The package asks a server for all references, also for those to contained resources
+// The package would query a server for every reference, even for references to contained resources
 function resolve(references) {
-  const ids = references.map((one) => one.data.reference || '').filter((one) => one.startsWith('#'));
-  const found = (current.contained || []).filter((one) => ids.includes(`#${one.id}`));
-  return found.map((one) => references[0].constructor.makeResNode(this, one, null, null, null, null));
+  const ids = references.map((node) => node.data.reference || '').filter((id) => id.startsWith('#'));
+  const matches = (current.contained || []).filter((resource) => ids.includes(`#${resource.id}`));
+  return matches.map((resource) => references[0].constructor.makeResNode(this, resource, null, null, null, null));
 }
 
 const userInvocationTable = { resolve: { fn: resolve, arity: { 0: [] }, internalStructures: true } };
@@ -32,7 +32,7 @@ readline.createInterface({input: process.stdin}).on('line', line => {
   for (const file of files) {
     const resource = JSON.parse(fs.readFileSync(file, 'utf8'));
     current = resource;
-    const asked = [...(expressions[resource.resourceType] || []), ...(expressions.Resource || [])];
-    console.log(JSON.stringify(asked.map(expression => evaluate(resource, expression))));
+    const applicable = [...(expressions[resource.resourceType] || []), ...(expressions.Resource || [])];
+    console.log(JSON.stringify(applicable.map(expression => evaluate(resource, expression))));
   }
 });

@@ -30,17 +30,20 @@ import org.hl7.fhir.r4.model.IdType;
 import org.hl7.fhir.r4.model.Identifier;
 import org.hl7.fhir.r4.model.Observation;
 
-/** "java HapiServer PORT" is HAPI's server on loopback. It keeps Observations in memory and knows conditions. */
+/**
+ * "java HapiServer PORT" runs HAPI's server on loopback. It stores Observations in memory and supports conditional
+ * requests.
+ */
 public class HapiServer {
-  public static void main(String[] words) throws Exception {
-    Observations kept = new Observations();
+  public static void main(String[] arguments) throws Exception {
+    Observations observations = new Observations();
     RestfulServer fhir = new RestfulServer(FhirContext.forR4());
-    fhir.setResourceProviders(kept);
-    fhir.registerProvider(new Transactions(kept));
+    fhir.setResourceProviders(observations);
+    fhir.registerProvider(new Transactions(observations));
     Server server = new Server();
     ServerConnector connector = new ServerConnector(server);
     connector.setHost("127.0.0.1");
-    connector.setPort(Integer.parseInt(words[0]));
+    connector.setPort(Integer.parseInt(arguments[0]));
     server.addConnector(connector);
     ServletContextHandler context = new ServletContextHandler("/");
     context.addServlet(new ServletHolder(fhir), "/r4/*");
@@ -50,7 +53,7 @@ public class HapiServer {
   }
 
   public static class Observations implements IResourceProvider {
-    private final Map<String, Observation> kept = new TreeMap<>();
+    private final Map<String, Observation> observations = new TreeMap<>();
 
     @Override
     public Class<Observation> getResourceType() {
@@ -58,58 +61,59 @@ public class HapiServer {
     }
 
     @Create
-    public synchronized MethodOutcome create(@ResourceParam Observation one, @ConditionalUrlParam String condition) {
-      if (one.getCode().getText().startsWith("refuse")) {
+    public synchronized MethodOutcome create(
+        @ResourceParam Observation observation, @ConditionalUrlParam String condition) {
+      if (observation.getCode().getText().startsWith("refuse")) {
         throw new UnprocessableEntityException("Jane Doe is not there");
       }
       if (condition != null) {
         String text = URLDecoder.decode(condition.replaceFirst(".*identifier=", ""), StandardCharsets.UTF_8);
-        List<Observation> found = search(new TokenParam(text.split("\\|")[0], text.split("\\|")[1]));
-        if (found.size() > 1) {
+        List<Observation> matches = search(new TokenParam(text.split("\\|")[0], text.split("\\|")[1]));
+        if (matches.size() > 1) {
           throw new PreconditionFailedException("several match");
         }
-        if (!found.isEmpty()) {
-          return new MethodOutcome(found.get(0).getIdElement(), false);
+        if (!matches.isEmpty()) {
+          return new MethodOutcome(matches.get(0).getIdElement(), false);
         }
       }
-      return new MethodOutcome(keep(one, String.valueOf(kept.size() + 1), 1), true);
+      return new MethodOutcome(store(observation, String.valueOf(observations.size() + 1), 1), true);
     }
 
     @Update
-    public synchronized MethodOutcome update(@IdParam IdType id, @ResourceParam Observation one) {
-      Observation there = kept.get(id.getIdPart());
-      long version = there == null ? 0 : there.getIdElement().getVersionIdPartAsLong();
+    public synchronized MethodOutcome update(@IdParam IdType id, @ResourceParam Observation observation) {
+      Observation existing = observations.get(id.getIdPart());
+      long version = existing == null ? 0 : existing.getIdElement().getVersionIdPartAsLong();
       if (id.hasVersionIdPart() && id.getVersionIdPartAsLong() != version) {
         throw new PreconditionFailedException("another version is there");
       }
-      return new MethodOutcome(keep(one, id.getIdPart(), version + 1), there == null);
+      return new MethodOutcome(store(observation, id.getIdPart(), version + 1), existing == null);
     }
 
-    private IdType keep(Observation one, String id, long version) {
-      IdType whole = new IdType("Observation", id, String.valueOf(version));
-      one.setId(whole);
-      one.getMeta().setVersionId(String.valueOf(version));
-      kept.put(id, one);
-      return whole;
+    private IdType store(Observation observation, String id, long version) {
+      IdType versionedId = new IdType("Observation", id, String.valueOf(version));
+      observation.setId(versionedId);
+      observation.getMeta().setVersionId(String.valueOf(version));
+      observations.put(id, observation);
+      return versionedId;
     }
 
     @Read
     public synchronized Observation read(@IdParam IdType id) {
-      Observation found = kept.get(id.getIdPart());
-      if (found == null) {
+      Observation observation = observations.get(id.getIdPart());
+      if (observation == null) {
         throw new ResourceNotFoundException(id);
       }
-      return found;
+      return observation;
     }
 
     @Search
-    public synchronized List<Observation> search(@OptionalParam(name = "identifier") TokenParam wanted) {
-      return kept.values().stream().filter(one -> wanted == null || has(one, wanted)).toList();
+    public synchronized List<Observation> search(@OptionalParam(name = "identifier") TokenParam token) {
+      return observations.values().stream().filter(each -> token == null || hasIdentifier(each, token)).toList();
     }
 
-    private static boolean has(Observation one, TokenParam wanted) {
-      for (Identifier each : one.getIdentifier()) {
-        if (each.getValue().equals(wanted.getValue()) && each.getSystem().equals(wanted.getSystem())) {
+    private static boolean hasIdentifier(Observation observation, TokenParam token) {
+      for (Identifier each : observation.getIdentifier()) {
+        if (each.getValue().equals(token.getValue()) && each.getSystem().equals(token.getSystem())) {
           return true;
         }
       }
@@ -118,21 +122,21 @@ public class HapiServer {
   }
 
   public static class Transactions {
-    private final Observations kept;
+    private final Observations observations;
 
-    Transactions(Observations kept) {
-      this.kept = kept;
+    Transactions(Observations observations) {
+      this.observations = observations;
     }
 
     @Transaction
-    public Bundle transaction(@TransactionParam Bundle asked) {
-      Bundle answer = new Bundle().setType(Bundle.BundleType.TRANSACTIONRESPONSE);
-      for (Bundle.BundleEntryComponent entry : asked.getEntry()) {
+    public Bundle transaction(@TransactionParam Bundle request) {
+      Bundle response = new Bundle().setType(Bundle.BundleType.TRANSACTIONRESPONSE);
+      for (Bundle.BundleEntryComponent entry : request.getEntry()) {
         String condition = entry.getRequest().getIfNoneExist();
-        MethodOutcome done = kept.create((Observation) entry.getResource(), condition);
-        answer.addEntry().getResponse().setStatus(done.getCreated() ? "201 Created" : "200 OK");
+        MethodOutcome outcome = observations.create((Observation) entry.getResource(), condition);
+        response.addEntry().getResponse().setStatus(outcome.getCreated() ? "201 Created" : "200 OK");
       }
-      return answer;
+      return response;
     }
   }
 }

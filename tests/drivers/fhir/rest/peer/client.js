@@ -1,7 +1,7 @@
-// "node client.js URL TOKEN LOSSY" does with fhir-kit-client what people do with a FHIR server, and prints it as
-// JSON. LOSSY is the same server on a line that loses answers.
+// "node client.js URL TOKEN LOSSY" performs typical FHIR operations with fhir-kit-client, and prints the results as
+// JSON. LOSSY is the URL of the same server over a connection that loses responses.
 
-// Each result until there is an answer: half of them created, the others with ids of their own.
+// Sends each Observation until there is a response: half with create, half with update and a client-assigned id.
 async function createAll(client, count) {
   for (let number = 0; number < count; number += 1) {
     const body = {
@@ -30,22 +30,22 @@ async function main(baseUrl, token, lossyUrl) {
   const { Client } = await import('fhir-kit-client');
   const client = new Client({ baseUrl });
   client.bearerToken = token;
-  const said = { capabilities: (await client.capabilityStatement()).fhirVersion };
+  const results = { capabilities: (await client.capabilityStatement()).fhirVersion };
   const body = {
     resourceType: 'Patient',
     identifier: [{ system: 'urn:mrn', value: '4711' }],
     name: [{ family: 'Doe' }],
   };
-  const made = await client.create({ resourceType: 'Patient', body });
-  said.made = made.name[0].family;
-  const again = await client.create({
+  const created = await client.create({ resourceType: 'Patient', body });
+  results.made = created.name[0].family;
+  const repeated = await client.create({
     resourceType: 'Patient',
     body,
     options: { headers: { 'If-None-Exist': 'identifier=urn:mrn|4711' } },
   });
-  said.again = again.id === made.id;
-  await client.update({ resourceType: 'Patient', id: made.id, body: { ...made, gender: 'female' } });
-  said.read = (await client.read({ resourceType: 'Patient', id: made.id })).gender;
+  results.again = repeated.id === created.id;
+  await client.update({ resourceType: 'Patient', id: created.id, body: { ...created, gender: 'female' } });
+  results.read = (await client.read({ resourceType: 'Patient', id: created.id })).gender;
   for (let number = 0; number < 5; number += 1) {
     await client.create({
       resourceType: 'Observation',
@@ -53,7 +53,7 @@ async function main(baseUrl, token, lossyUrl) {
         resourceType: 'Observation',
         status: 'final',
         code: { text: `K${number}` },
-        subject: { reference: `Patient/${made.id}` },
+        subject: { reference: `Patient/${created.id}` },
       },
     });
   }
@@ -61,22 +61,22 @@ async function main(baseUrl, token, lossyUrl) {
     resourceType: 'Observation',
     searchParams: { 'patient.identifier': 'urn:mrn|4711', _count: 2 },
   });
-  said.found = [];
+  results.found = [];
   while (page) {
-    said.found.push(...page.entry.map((one) => one.resource.code.text));
-    page = page.link.some((one) => one.relation === 'next') ? await client.nextPage({ bundle: page }) : undefined;
+    results.found.push(...page.entry.map((entry) => entry.resource.code.text));
+    page = page.link.some((link) => link.relation === 'next') ? await client.nextPage({ bundle: page }) : undefined;
   }
   const lossy = new Client({ baseUrl: lossyUrl });
   lossy.bearerToken = token;
   await createAll(lossy, 10);
-  const kept = await client.search({ resourceType: 'Observation', searchParams: { code: 'urn:lossy|' } });
-  said.kept = kept.entry.map((one) => one.resource.code.coding[0].code).sort();
+  const stored = await client.search({ resourceType: 'Observation', searchParams: { code: 'urn:lossy|' } });
+  results.kept = stored.entry.map((entry) => entry.resource.code.coding[0].code).sort();
   try {
     await client.read({ resourceType: 'Patient', id: 'nobody' });
   } catch (error) {
-    said.fault = [error.response.status, error.response.data.resourceType];
+    results.fault = [error.response.status, error.response.data.resourceType];
   }
-  console.log(JSON.stringify(said));
+  console.log(JSON.stringify(results));
 }
 
 main(...process.argv.slice(2)).catch((error) => {
