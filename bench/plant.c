@@ -1,12 +1,12 @@
-/* A Modbus TCP plant that is never the bottleneck: one epoll loop, every reply one memcpy.
+/* A Modbus TCP plant that is never the bottleneck: one epoll loop, one memcpy per reply.
  *
  *   plant MODE UNITS REGISTERS PORTS READS_LOG WRITES_LOG
  *
- * MODE all or tenth (bench/formula.py has the values and why they can be checked). Binds PORTS ports and a
- * control port on loopback, chosen by the kernel, and prints them as one line of JSON. Every unit answers on
- * every port. A connection to the control port is answered with the counters as one line of JSON.
- * Logs are binary, little endian, "-" for none; times are CLOCK_MONOTONIC in ns, taken before the reply leaves:
- *   READS_LOG   u16 unit, u16 0, u32 read, u64 time     one per read of the data that began at address 0
+ * MODE is all or tenth (bench/formula.py defines the values and how to check them). Binds PORTS ports and a
+ * control port on loopback, chosen by the kernel, and prints them as one line of JSON. Every unit responds on
+ * every port. A connection to the control port receives the counters as one line of JSON.
+ * Logs are binary, little endian, "-" for none; times are CLOCK_MONOTONIC in ns, taken before the reply is sent:
+ *   READS_LOG   u16 unit, u16 0, u32 read, u64 time     one per read of the data that starts at address 0
  *   WRITES_LOG  u16 unit, u16 address, u16 value, u16 0, u64 time     one per register written, unbuffered
  */
 #define _GNU_SOURCE
@@ -27,14 +27,14 @@ enum { PORTS_MAX = 64, REGISTERS_MAX = 123, WRITABLE_AT = 1000, WRITABLE = 16,
        INPUT_MAX = 16384, OUTPUT_MAX = 400000 /* replies to a full input */, ADU_MAX = 260 };
 enum { MODULUS = 65413, UNIT_STEP = 571, RESIDUE_STEP = 6551, READ_STEP = 7919 };  /* bench/formula.py */
 
-struct client { int fd; size_t have, out, sent; int waits_for_room; uint8_t in[INPUT_MAX], to[OUTPUT_MAX]; };
+struct client { int fd; size_t in_size, out_size, sent; int is_blocked; uint8_t in[INPUT_MAX], output[OUTPUT_MAX]; };
 
 static uint16_t series[65536];             /* big endian, ready for the wire */
-static uint8_t image[256][2 * REGISTERS_MAX];  /* what each unit shows now */
+static uint8_t image[256][2 * REGISTERS_MAX];  /* current register values of each unit */
 static uint16_t writable[256][WRITABLE];   /* big endian */
 static uint32_t reads[256];
 static int tenth, units, registers;
-static uint64_t total_reads, total_registers, total_writes, total_refused;
+static uint64_t total_reads, total_registers, total_writes, total_exceptions;
 static FILE *reads_log, *writes_log;
 
 static uint64_t now_ns(void) {
@@ -45,20 +45,20 @@ static uint64_t now_ns(void) {
 
 static void die(const char *what) { perror(what); exit(1); }
 
-static void show_tenth(int unit, int residue, uint32_t version) {
-    uint64_t at = ((uint64_t)unit * UNIT_STEP + (uint64_t)residue * RESIDUE_STEP + (uint64_t)version * READ_STEP)
+static void update_tenth(int unit, int residue, uint32_t version) {
+    uint64_t offset = ((uint64_t)unit * UNIT_STEP + (uint64_t)residue * RESIDUE_STEP + (uint64_t)version * READ_STEP)
                   % MODULUS;
-    for (int i = residue; i < registers; i += 10, at++) memcpy(image[unit] + 2 * i, &series[at], 2);
+    for (int i = residue; i < registers; i += 10, offset++) memcpy(image[unit] + 2 * i, &series[offset], 2);
 }
 
 static void next_read(int unit) {
     uint32_t read = ++reads[unit];
     if (tenth) {
         int residue = read % 10;
-        show_tenth(unit, residue, (read + 10 - residue) / 10);
+        update_tenth(unit, residue, (read + 10 - residue) / 10);
     } else {
-        uint64_t at = ((uint64_t)unit * UNIT_STEP + (uint64_t)read * READ_STEP) % MODULUS;
-        memcpy(image[unit], series + at, 2 * (size_t)registers);
+        uint64_t offset = ((uint64_t)unit * UNIT_STEP + (uint64_t)read * READ_STEP) % MODULUS;
+        memcpy(image[unit], series + offset, 2 * (size_t)registers);
     }
     if (reads_log) {
         struct { uint16_t unit, zero; uint32_t read; uint64_t t; } record = {unit, 0, read, now_ns()};
@@ -66,97 +66,97 @@ static void next_read(int unit) {
     }
 }
 
-static void wrote(int unit, int address, uint16_t big) {
-    writable[unit][address - WRITABLE_AT] = big;
+static void write_register(int unit, int address, uint16_t big_endian) {
+    writable[unit][address - WRITABLE_AT] = big_endian;
     total_writes++;
     if (writes_log) {
         struct { uint16_t unit, address, value, zero; uint64_t t; } record =
-            {unit, address, ntohs(big), 0, now_ns()};
+            {unit, address, ntohs(big_endian), 0, now_ns()};
         fwrite(&record, sizeof record, 1, writes_log);
         fflush(writes_log);
     }
 }
 
-/* Answer the request in `q` (MBAP and PDU, `n` bytes) into `a`; how many bytes. */
-static size_t answer(const uint8_t *q, size_t n, uint8_t *a) {
-    int unit = q[6], function = q[7], exception = 0;
+/* Handle `request` (MBAP and PDU, `n` bytes), write the response to `reply`, and return its size. */
+static size_t handle_request(const uint8_t *request, size_t n, uint8_t *reply) {
+    int unit = request[6], function = request[7], exception = 0;
     size_t pdu = 0;
-    unsigned at = n >= 10 ? q[8] << 8 | q[9] : 0, count = n >= 12 ? q[10] << 8 | q[11] : 0;
-    memcpy(a, q, 7);
-    a[7] = (uint8_t)function;
+    unsigned address = n >= 10 ? request[8] << 8 | request[9] : 0, count = n >= 12 ? request[10] << 8 | request[11] : 0;
+    memcpy(reply, request, 7);
+    reply[7] = (uint8_t)function;
     if (unit < 1 || unit > units) exception = 11;
     else if (function == 3 || function == 4) {
         if (n != 12 || count < 1 || count > 125) exception = 3;
-        else if (at + count <= (unsigned)registers) {
-            if (at == 0) next_read(unit);
-            memcpy(a + 9, image[unit] + 2 * at, 2 * count);
-        } else if (at >= WRITABLE_AT && at + count <= WRITABLE_AT + WRITABLE)
-            memcpy(a + 9, &writable[unit][at - WRITABLE_AT], 2 * count);
+        else if (address + count <= (unsigned)registers) {
+            if (address == 0) next_read(unit);
+            memcpy(reply + 9, image[unit] + 2 * address, 2 * count);
+        } else if (address >= WRITABLE_AT && address + count <= WRITABLE_AT + WRITABLE)
+            memcpy(reply + 9, &writable[unit][address - WRITABLE_AT], 2 * count);
         else exception = 2;
         if (!exception) {
-            a[8] = (uint8_t)(2 * count);
+            reply[8] = (uint8_t)(2 * count);
             pdu = 2 + 2 * count;
             total_reads++;
             total_registers += count;
         }
     } else if (function == 6) {
         if (n != 12) exception = 3;
-        else if (at < WRITABLE_AT || at >= WRITABLE_AT + WRITABLE) exception = 2;
+        else if (address < WRITABLE_AT || address >= WRITABLE_AT + WRITABLE) exception = 2;
         else {
-            uint16_t big;
-            memcpy(&big, q + 10, 2);
-            wrote(unit, (int)at, big);
-            memcpy(a + 8, q + 8, 4);
+            uint16_t big_endian;
+            memcpy(&big_endian, request + 10, 2);
+            write_register(unit, (int)address, big_endian);
+            memcpy(reply + 8, request + 8, 4);
             pdu = 5;
         }
     } else if (function == 16) {
-        if (n < 13 || count < 1 || count > 123 || q[12] != 2 * count || n != 13 + 2 * (size_t)count) exception = 3;
-        else if (at < WRITABLE_AT || at + count > WRITABLE_AT + WRITABLE) exception = 2;
+        if (n < 13 || count < 1 || count > 123 || request[12] != 2 * count || n != 13 + 2 * (size_t)count) exception = 3;
+        else if (address < WRITABLE_AT || address + count > WRITABLE_AT + WRITABLE) exception = 2;
         else {
             for (unsigned i = 0; i < count; i++) {
-                uint16_t big;
-                memcpy(&big, q + 13 + 2 * i, 2);
-                wrote(unit, (int)(at + i), big);
+                uint16_t big_endian;
+                memcpy(&big_endian, request + 13 + 2 * i, 2);
+                write_register(unit, (int)(address + i), big_endian);
             }
-            memcpy(a + 8, q + 8, 4);
+            memcpy(reply + 8, request + 8, 4);
             pdu = 5;
         }
     } else exception = 1;
     if (exception) {
-        a[7] = (uint8_t)(function | 0x80);
-        a[8] = (uint8_t)exception;
+        reply[7] = (uint8_t)(function | 0x80);
+        reply[8] = (uint8_t)exception;
         pdu = 2;
-        total_refused++;
+        total_exceptions++;
     }
-    a[4] = (uint8_t)((pdu + 1) >> 8);
-    a[5] = (uint8_t)(pdu + 1);
+    reply[4] = (uint8_t)((pdu + 1) >> 8);
+    reply[5] = (uint8_t)(pdu + 1);
     return 6 + 1 + pdu;
 }
 
 static int flush_out(struct client *c) {
-    while (c->sent < c->out) {
-        ssize_t n = send(c->fd, c->to + c->sent, c->out - c->sent, MSG_NOSIGNAL);
+    while (c->sent < c->out_size) {
+        ssize_t n = send(c->fd, c->output + c->sent, c->out_size - c->sent, MSG_NOSIGNAL);
         if (n < 0 && errno == EAGAIN) return 1;
         if (n < 0) return -1;
         c->sent += (size_t)n;
     }
-    c->out = c->sent = 0;
+    c->out_size = c->sent = 0;
     return 0;
 }
 
-/* Answer what is complete; 0 to go on, -1 to close. */
+/* Handle all complete requests. Return 0 to continue, or -1 to close the connection. */
 static int serve(struct client *c) {
     size_t used = 0;
-    while (c->have - used >= 8 && OUTPUT_MAX - c->out >= ADU_MAX) {
-        const uint8_t *q = c->in + used;
-        size_t n = 6 + (size_t)(q[4] << 8 | q[5]);
-        if (q[2] || q[3] || n < 8 || n > ADU_MAX) return -1;
-        if (c->have - used < n) break;
-        c->out += answer(q, n, c->to + c->out);
+    while (c->in_size - used >= 8 && OUTPUT_MAX - c->out_size >= ADU_MAX) {
+        const uint8_t *request = c->in + used;
+        size_t n = 6 + (size_t)(request[4] << 8 | request[5]);
+        if (request[2] || request[3] || n < 8 || n > ADU_MAX) return -1;
+        if (c->in_size - used < n) break;
+        c->out_size += handle_request(request, n, c->output + c->out_size);
         used += n;
     }
-    memmove(c->in, c->in + used, c->have - used);
-    c->have -= used;
+    memmove(c->in, c->in + used, c->in_size - used);
+    c->in_size -= used;
     return 0;
 }
 
@@ -170,14 +170,14 @@ static int listen_on_loopback(int *port) {
     return fd;
 }
 
-static void tell_counters(int fd) {
-    struct rusage used;
-    getrusage(RUSAGE_SELF, &used);
+static void send_counters(int fd) {
+    struct rusage usage;
+    getrusage(RUSAGE_SELF, &usage);
     dprintf(fd, "{\"reads\":%llu,\"registers\":%llu,\"writes\":%llu,\"refused\":%llu,\"cpu_us\":%lld,\"t_ns\":%llu}\n",
             (unsigned long long)total_reads, (unsigned long long)total_registers,
-            (unsigned long long)total_writes, (unsigned long long)total_refused,
-            (long long)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) * 1000000
-                + used.ru_utime.tv_usec + used.ru_stime.tv_usec,
+            (unsigned long long)total_writes, (unsigned long long)total_exceptions,
+            (long long)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * 1000000
+                + usage.ru_utime.tv_usec + usage.ru_stime.tv_usec,
             (unsigned long long)now_ns());
     if (reads_log) fflush(reads_log);
     close(fd);
@@ -205,16 +205,16 @@ int main(int argc, char **argv) {
     writes_log = open_log(argv[6]);
     for (unsigned x = 0; x < 65536; x++) series[x] = htons((uint16_t)(x * 40503u + 12345u));
     for (int unit = 1; unit <= units; unit++)
-        for (int residue = 0; tenth && residue < 10; residue++) show_tenth(unit, residue, (10 - residue) / 10);
+        for (int residue = 0; tenth && residue < 10; residue++) update_tenth(unit, residue, (10 - residue) / 10);
 
-    int epoll = epoll_create1(EPOLL_CLOEXEC), listeners[PORTS_MAX + 1], numbers[PORTS_MAX + 1] = {0};
+    int epoll = epoll_create1(EPOLL_CLOEXEC), listeners[PORTS_MAX + 1], port_numbers[PORTS_MAX + 1] = {0};
     for (int i = 0; i <= ports; i++) {
-        listeners[i] = listen_on_loopback(&numbers[i]);
+        listeners[i] = listen_on_loopback(&port_numbers[i]);
         struct epoll_event e = {.events = EPOLLIN, .data.u64 = (uint64_t)i};
         epoll_ctl(epoll, EPOLL_CTL_ADD, listeners[i], &e);
     }
-    printf("{\"control\":%d,\"ports\":[", numbers[ports]);
-    for (int i = 0; i < ports; i++) printf(i ? ",%d" : "%d", numbers[i]);
+    printf("{\"control\":%d,\"ports\":[", port_numbers[ports]);
+    for (int i = 0; i < ports; i++) printf(i ? ",%d" : "%d", port_numbers[i]);
     printf("]}\n");
     fflush(stdout);
 
@@ -224,10 +224,10 @@ int main(int argc, char **argv) {
         if (n < 0 && errno != EINTR) die("epoll_wait");
         for (int i = 0; i < n; i++) {
             if (ready[i].data.u64 <= (uint64_t)ports) {
-                int which = (int)ready[i].data.u64, fd = accept4(listeners[which], NULL, NULL, SOCK_NONBLOCK), one = 1;
+                int listener = (int)ready[i].data.u64, fd = accept4(listeners[listener], NULL, NULL, SOCK_NONBLOCK), enable = 1;
                 if (fd < 0) continue;
-                if (which == ports) { tell_counters(fd); continue; }
-                setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+                if (listener == ports) { send_counters(fd); continue; }
+                setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &enable, sizeof enable);
                 struct client *c = calloc(1, sizeof *c);
                 if (!c) die("calloc");
                 c->fd = fd;
@@ -236,20 +236,20 @@ int main(int argc, char **argv) {
                 continue;
             }
             struct client *c = ready[i].data.ptr;
-            int stuck = flush_out(c);
-            if (!stuck) {
-                ssize_t got = recv(c->fd, c->in + c->have, INPUT_MAX - c->have, 0);
-                if (got == 0 || (got < 0 && errno != EAGAIN)) stuck = -1;
+            int blocked = flush_out(c);
+            if (!blocked) {
+                ssize_t received = recv(c->fd, c->in + c->in_size, INPUT_MAX - c->in_size, 0);
+                if (received == 0 || (received < 0 && errno != EAGAIN)) blocked = -1;
                 else {
-                    c->have += got > 0 ? (size_t)got : 0;
-                    stuck = serve(c) ? -1 : flush_out(c);
+                    c->in_size += received > 0 ? (size_t)received : 0;
+                    blocked = serve(c) ? -1 : flush_out(c);
                 }
             }
-            if (stuck < 0) { close(c->fd); free(c); continue; }
-            if (stuck != c->waits_for_room) {
-                struct epoll_event e = {.events = stuck ? EPOLLOUT : EPOLLIN, .data.ptr = c};
+            if (blocked < 0) { close(c->fd); free(c); continue; }
+            if (blocked != c->is_blocked) {
+                struct epoll_event e = {.events = blocked ? EPOLLOUT : EPOLLIN, .data.ptr = c};
                 epoll_ctl(epoll, EPOLL_CTL_MOD, c->fd, &e);
-                c->waits_for_room = stuck;
+                c->is_blocked = blocked;
             }
         }
     }

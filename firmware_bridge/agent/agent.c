@@ -2,13 +2,13 @@
 
 #include <string.h>
 
-enum { READ, WRITE = 2, ANSWER = 1 };
+enum { READ, WRITE = 2, RESPONSE = 1 };
 enum { ENUMERATION_GROUP = 10, GROUP_DETAILS = 2 };
 enum { SYSTEM_GROUP = 0, ECHO = 0, TASK_STATISTICS = 2, RESET = 5, PARAMETERS = 6, INFORMATION = 7 };
 
 typedef struct {
-    uint32_t id, last; /* id 0: free */
-    uint32_t handle;   /* of the buffer that the last change was about */
+    uint32_t id, last_sequence; /* id 0: free */
+    uint32_t handle;   /* the buffer that the last change referred to */
     uint16_t result;
 } session;
 
@@ -16,21 +16,21 @@ edge_shared edge_agent;
 static session sessions[EDGE_SESSIONS];
 static uint64_t service_until_us;
 
-void edge_begin(const edge_board *declared) {
+void edge_begin(const edge_board *board) {
     edge_system system = {0};
     edge_port_system(&system);
     edge_agent.is_low_urgent = system.is_low_urgent;
-    edge_agent.board = declared;
+    edge_agent.board = board;
     edge_agent.is_signed = NULL;
     edge_port_random(edge_agent.nonce, sizeof edge_agent.nonce);
     edge_agent.changes = edge_agent.sessions_opened = edge_agent.events.added = edge_agent.log.added = 0;
-    service_until_us = edge_agent.aged_us = edge_agent.fed_us = edge_agent.longest_unfed_us = 0;
+    service_until_us = edge_agent.last_clamp_us = edge_agent.fed_us = edge_agent.longest_unfed_us = 0;
     memset(sessions, 0, sizeof sessions);
-    edge_forget_leases();
+    edge_clear_leases();
 }
 
-/* Nobody confirmed this image in time: with the next start the bootloader brings the one before back. */
-static void give_up_trial(uint64_t now_us) {
+/* Reset the board if this image was not confirmed in time. The bootloader then restores the previous image. */
+static void roll_back_unconfirmed_image(uint64_t now_us) {
     edge_system system = {0};
     if (!edge_agent.board->trial_ms || now_us / 1000 < edge_agent.board->trial_ms) return;
     edge_port_system(&system);
@@ -43,11 +43,11 @@ bool edge_is_service_open(void) { return edge_agent.is_signed == NULL || edge_po
 
 void edge_tick(void) {
     uint64_t now_us = edge_port_now_us();
-    edge_keep_old(now_us);
-    edge_judge_deadlines(now_us);
-    edge_end_old_leases(now_us);
-    edge_free_old_buffers(now_us);
-    give_up_trial(now_us);
+    edge_clamp_old_timestamps(now_us);
+    edge_check_deadlines(now_us);
+    edge_expire_leases(now_us);
+    edge_expire_buffers(now_us);
+    roll_back_unconfirmed_image(now_us);
 }
 
 /* Changes */
@@ -60,7 +60,7 @@ static uint16_t set_point(edge_in body) {
     if (!edge_find(body, "value", &in) || !edge_read_value(in, &value)) return INVALID;
     if (point >= edge_agent.board->point_count) return MISSING;
     if (edge_agent.board->points[point].write == NULL) return DENIED;
-    return edge_agent.board->points[point].write((uint16_t)point, &value) ? OK : REFUSED;
+    return edge_agent.board->points[point].write((uint16_t)point, &value) ? OK : REJECTED;
 }
 
 static uint16_t start_job(edge_in body) {
@@ -68,27 +68,27 @@ static uint16_t start_job(edge_in body) {
     if (!edge_find_number(body, "job", &job)) return INVALID;
     if (job >= edge_agent.board->job_count) return MISSING;
     if (edge_agent.board->jobs[job].start == NULL) return DENIED;
-    return edge_agent.board->jobs[job].start() ? OK : REFUSED;
+    return edge_agent.board->jobs[job].start() ? OK : REJECTED;
 }
 
-/* A client says how many sessions were opened before, so that a recorded opening ends nobody's session. */
+/* The client sends the number of sessions opened so far, so that a replayed request cannot evict another client's session. */
 static uint16_t open_session(edge_in body, edge_out *out) {
-    uint32_t before;
-    if (!edge_find_number(body, "after", &before)) return INVALID;
-    if (before != edge_agent.sessions_opened) return SESSION_OVER;
+    uint32_t opened_count;
+    if (!edge_find_number(body, "after", &opened_count)) return INVALID;
+    if (opened_count != edge_agent.sessions_opened) return SESSION_EXPIRED;
     session *oldest = &sessions[0];
-    for (int at = 1; at < EDGE_SESSIONS; at++) {
-        if (sessions[at].id < oldest->id) oldest = &sessions[at];
+    for (int i = 1; i < EDGE_SESSIONS; i++) {
+        if (sessions[i].id < oldest->id) oldest = &sessions[i];
     }
     *oldest = (session){.id = ++edge_agent.sessions_opened};
-    edge_tell(out, "session", oldest->id);
+    edge_write_field(out, "session", oldest->id);
     return OK;
 }
 
 static uint16_t open_service(edge_in body) {
-    uint32_t for_ms;
-    if (!edge_find_number(body, "ms", &for_ms) || for_ms > EDGE_LEASE_MS_MAX) return INVALID;
-    service_until_us = edge_port_now_us() + (uint64_t)for_ms * 1000;
+    uint32_t duration_ms;
+    if (!edge_find_number(body, "ms", &duration_ms) || duration_ms > EDGE_LEASE_MS_MAX) return INVALID;
+    service_until_us = edge_port_now_us() + (uint64_t)duration_ms * 1000;
     return OK;
 }
 
@@ -102,38 +102,38 @@ static uint16_t execute_command(uint8_t command, edge_in body, uint32_t *handle)
     }
 }
 
-/* A change is done once: who repeats it is told again what came of it. */
-static uint16_t change(uint8_t command, edge_in body, edge_out *out) {
-    uint32_t id, turn;
+/* Execute a change only once. A repeated request gets the stored result. */
+static uint16_t handle_change(uint8_t command, edge_in body, edge_out *out) {
+    uint32_t id, sequence;
     if (!edge_find_number(body, "session", &id)) return INVALID;
-    if (!edge_find_number(body, "number", &turn) || !turn) return INVALID;
-    session *found = NULL;
-    for (int at = 0; id && at < EDGE_SESSIONS; at++) {
-        if (sessions[at].id == id) found = &sessions[at];
+    if (!edge_find_number(body, "number", &sequence) || !sequence) return INVALID;
+    session *current = NULL;
+    for (int i = 0; id && i < EDGE_SESSIONS; i++) {
+        if (sessions[i].id == id) current = &sessions[i];
     }
-    if (found == NULL || turn < found->last) return SESSION_OVER;
-    if (turn != found->last) {
-        found->last = turn;
-        found->handle = 0;
-        found->result = execute_command(command, body, &found->handle);
+    if (current == NULL || sequence < current->last_sequence) return SESSION_EXPIRED;
+    if (sequence != current->last_sequence) {
+        current->last_sequence = sequence;
+        current->handle = 0;
+        current->result = execute_command(command, body, &current->handle);
     }
-    if (found->handle) edge_tell(out, "handle", found->handle);
-    return found->result;
+    if (current->handle) edge_write_field(out, "handle", current->handle);
+    return current->result;
 }
 
 /* Messages */
 
-static uint16_t answer_system(uint8_t command, bool is_write, edge_in body, edge_out *out) {
+static uint16_t handle_system_command(uint8_t command, bool is_write, edge_in body, edge_out *out) {
     edge_in in;
-    const char *said;
+    const char *text;
     size_t size;
     if (command == ECHO) {
-        if (!edge_find(body, "d", &in) || !edge_read_text(in, &said, &size)) return INVALID;
+        if (!edge_find(body, "d", &in) || !edge_read_text(in, &text, &size)) return INVALID;
         edge_write_text(out, "r");
-        edge_write_text_of(out, said, size);
+        edge_write_text_of(out, text, size);
         return OK;
     }
-    if (command == TASK_STATISTICS && !is_write) { /* for clients that do not know our group */
+    if (command == TASK_STATISTICS && !is_write) { /* for clients that do not support the agent's group */
         edge_write_task_statistics(out);
         return OK;
     }
@@ -145,8 +145,8 @@ static uint16_t answer_system(uint8_t command, bool is_write, edge_in body, edge
         return OK;
     }
     if (command == PARAMETERS && !is_write) {
-        edge_tell(out, "buf_size", EDGE_MESSAGE_BYTES);
-        edge_tell(out, "buf_count", 1);
+        edge_write_field(out, "buf_size", EDGE_MESSAGE_BYTES);
+        edge_write_field(out, "buf_count", 1);
         return OK;
     }
     if (command != RESET || !is_write) return NOT_SUPPORTED;
@@ -155,45 +155,45 @@ static uint16_t answer_system(uint8_t command, bool is_write, edge_in body, edge
     return edge_port_reset() ? OK : NOT_SUPPORTED;
 }
 
-size_t edge_answer(const uint8_t *request, size_t size, uint8_t *answer, size_t room) {
-    if (size < HEADER || room < HEADER + 8 || room > UINT16_MAX) return 0;
+size_t edge_answer(const uint8_t *request, size_t size, uint8_t *response, size_t capacity) {
+    if (size < HEADER_BYTES || capacity < HEADER_BYTES + 8 || capacity > UINT16_MAX) return 0;
     uint8_t operation = request[0] & 7, command = request[7];
     size_t length = (size_t)request[2] << 8 | request[3];
     uint16_t group = (uint16_t)(request[4] << 8 | request[5]);
-    if ((operation != READ && operation != WRITE) || length != size - HEADER) return 0;
-    edge_in body = {request + HEADER, request + size};
-    edge_out out = {answer + HEADER, answer + room, false};
+    if ((operation != READ && operation != WRITE) || length != size - HEADER_BYTES) return 0;
+    edge_in body = {request + HEADER_BYTES, request + size};
+    edge_out out = {response + HEADER_BYTES, response + capacity, false};
     edge_write_map(&out);
     uint16_t result = NOT_SUPPORTED;
     if (group == SYSTEM_GROUP) {
-        result = answer_system(command, operation == WRITE, body, &out);
+        result = handle_system_command(command, operation == WRITE, body, &out);
     } else if (group == ENUMERATION_GROUP && command == GROUP_DETAILS && operation == READ) {
-        edge_write_own_group(&out);
+        edge_write_group_details(&out);
         result = OK;
     } else if (group == EDGE_GROUP && operation == READ) {
-        result = edge_answer_read(command, body, &out);
+        result = edge_handle_read(command, body, &out);
     } else if (group == EDGE_GROUP && command >= BUFFER && command <= SERVICE) {
         result = DENIED;
         if (edge_agent.is_signed == NULL || edge_agent.is_signed(request, size)) {
             if (command == OPEN) {
                 result = open_session(body, &out);
             } else {
-                result = change(command, body, &out);
+                result = handle_change(command, body, &out);
             }
         }
     }
     edge_write_end(&out);
     if (result != OK || out.is_full) {
-        out = (edge_out){answer + HEADER, answer + room, false};
+        out = (edge_out){response + HEADER_BYTES, response + capacity, false};
         edge_write_map(&out);
-        edge_tell(&out, "rc", result != OK ? result : TOO_LONG);
+        edge_write_field(&out, "rc", result != OK ? result : TOO_LONG);
         edge_write_end(&out);
     }
-    length = (size_t)(out.at - answer) - HEADER;
-    memcpy(answer, request, HEADER);
-    answer[0] = (uint8_t)((request[0] & 0x18) | (operation + ANSWER));
-    answer[1] = 0;
-    answer[2] = (uint8_t)(length >> 8);
-    answer[3] = (uint8_t)length;
-    return HEADER + length;
+    length = (size_t)(out.at - response) - HEADER_BYTES;
+    memcpy(response, request, HEADER_BYTES);
+    response[0] = (uint8_t)((request[0] & 0x18) | (operation + RESPONSE));
+    response[1] = 0;
+    response[2] = (uint8_t)(length >> 8);
+    response[3] = (uint8_t)length;
+    return HEADER_BYTES + length;
 }

@@ -1,6 +1,7 @@
-/* The agent in a board's firmware: shows the gateway tasks, memory, interrupts, timing and points, by SMP.
+/* The agent in a board's firmware. It reports tasks, memory, interrupts, timing and points to the gateway over SMP.
  *
- * No heap, one task. The firmware declares what may be written and controlled; all else is only read. */
+ * It uses no heap and runs in one task. The firmware declares what may be written and controlled; everything else is
+ * read-only. */
 #ifndef EDGE_AGENT_H
 #define EDGE_AGENT_H
 
@@ -12,44 +13,44 @@ extern "C" {
 #endif
 
 #ifndef EDGE_GROUP
-#define EDGE_GROUP 100 /* of SMP; another one where your firmware has this number already */
+#define EDGE_GROUP 100 /* SMP group number; change it if your firmware already uses this one */
 #endif
 
 enum {
     EDGE_KEY_BYTES = 32,
     EDGE_MESSAGE_BYTES = 512,
-    EDGE_SESSIONS = 4,      /* clients at once */
-    EDGE_LEASES = 8,        /* controls that are taken back by themselves */
-    EDGE_EVENTS = 16,       /* that wait for a client; as many lines of the log */
+    EDGE_SESSIONS = 4,      /* concurrent clients */
+    EDGE_LEASES = 8,        /* active controls, which are reverted automatically */
+    EDGE_EVENTS = 16,       /* events kept for clients; the log keeps the same number of lines */
     EDGE_LEASE_MS_MAX = 600000
 };
 
-/* Names have up to 32 bytes; the rest of a longer one is not shown. */
+/* Names longer than 32 bytes are truncated. */
 typedef struct {
     const char *name;
     const char *unit;
-    bool (*write)(uint16_t point, const edge_value *value); /* NULL: it is only read. False: refused */
+    bool (*write)(uint16_t point, const edge_value *value); /* NULL: read-only. Returns false to reject the value */
 } edge_point;
 
 typedef struct {
     edge_value value;
-    uint32_t changed; /* count of all changes when it changed last */
+    uint32_t changed; /* value of the global change counter at this point's last change */
     uint32_t at_ms;
     bool is_good;
 } edge_point_state;
 
 typedef struct {
     const char *name;
-    uint32_t period_us;   /* 0: only when asked for */
-    uint32_t deadline_us; /* from the moment at which it is due */
-    bool (*start)(void);  /* NULL: nobody outside may start it */
+    uint32_t period_us;   /* 0: runs on demand only */
+    uint32_t deadline_us; /* measured from the time the job is due */
+    bool (*start)(void);  /* NULL: clients cannot start the job */
 } edge_job;
 
 typedef struct {
-    uint64_t due_us, begun_us; /* due: 0 for never */
+    uint64_t due_us, begun_us; /* due_us is 0 if no run is due */
     uint32_t runs, missed, longest_us, latest_us;
-    uint32_t task; /* that ran it last */
-    bool is_missed; /* the run that is due: counted already */
+    uint32_t task; /* the task that last ran the job */
+    bool is_missed; /* the current run has already been counted as missed */
     bool is_running;
 } edge_job_state;
 
@@ -60,7 +61,7 @@ typedef struct {
     bool is_taken;
 } edge_lock_state;
 
-/* Memory that a client fills for the application. */
+/* State of a buffer that a client fills for the application. */
 typedef struct {
     uint64_t until_us;
     uint32_t handle; /* 0: free */
@@ -69,14 +70,14 @@ typedef struct {
 
 typedef enum { EDGE_SUSPEND = 1, EDGE_PRIORITY = 2, EDGE_MASK = 4 } edge_control_kind;
 
-/* What a client may do to a task or an interrupt, by its name. */
+/* The controls that a client may apply to the task or interrupt with this name. */
 typedef struct {
     const char *name;
-    uint8_t allowed; /* edge_control_kind, added */
+    uint8_t allowed; /* bitwise OR of edge_control_kind values */
 } edge_control;
 
 typedef struct {
-    const char *name; /* of the firmware, with its version */
+    const char *name; /* firmware name and version */
     const edge_point *points;
     edge_point_state *point_states;
     const edge_job *jobs;
@@ -84,43 +85,46 @@ typedef struct {
     const char *const *locks;
     edge_lock_state *lock_states;
     const edge_control *controls;
-    uint8_t *buffers; /* buffer_count times buffer_bytes, one after the other; NULL: none */
+    uint8_t *buffers; /* buffer_count contiguous buffers of buffer_bytes each; NULL: none */
     edge_buffer_state *buffer_states;
     uint16_t point_count, job_count, lock_count, control_count, buffer_count, buffer_bytes;
-    uint32_t watchdog_ms; /* in which the watchdog wants to be fed; 0: there is none */
-    uint32_t trial_ms;    /* a new image that nobody has confirmed by then ends itself by a reset; 0: it does not */
+    uint32_t watchdog_ms; /* watchdog timeout; 0: no watchdog */
+    uint32_t trial_ms;    /* the agent resets the board if a new image is not confirmed within this time; 0: never */
 } edge_board;
 
 void edge_begin(const edge_board *board);
 
-/* Behind edge_begin, on every board that answers over a network. The key is not copied. */
+/* Call after edge_begin on every board that is reachable over a network. The key is not copied. */
 void edge_require_key(const uint8_t key[EDGE_KEY_BYTES]);
 
-/* From any task, not from interrupts. */
+/* Call these from any task, but not from interrupts. */
 void edge_set(uint16_t point, edge_value value);
-void edge_set_bad(uint16_t point); /* there is no value now */
+void edge_set_bad(uint16_t point); /* the point currently has no valid value */
 void edge_job_begins(uint16_t job);
 void edge_job_ends(uint16_t job);
-void edge_lock_wanted(uint16_t lock, int32_t priority); /* of the task that wants it */
+void edge_lock_wanted(uint16_t lock, int32_t priority); /* priority of the requesting task */
 void edge_lock_taken(uint16_t lock, int32_t priority);
 void edge_lock_given(uint16_t lock);
-void edge_lock_given_up(uint16_t lock); /* it was wanted, and not taken in time */
+void edge_lock_given_up(uint16_t lock); /* the task timed out waiting for the lock */
 void edge_watchdog_fed(void);
-void edge_log(const char *text, int32_t number); /* the text is not copied: a literal */
+void edge_log(const char *text, int32_t number); /* the text is not copied, so pass a literal */
 
-/* What a client wrote, as long as it keeps the buffer; NULL afterwards. A point tells the application which handle. */
+/* Return the data that a client wrote to a buffer, or NULL once its lease has ended. The client passes the handle to the
+ * application by writing it to a point. */
 const uint8_t *edge_buffer(uint32_t handle, size_t *size);
 
-/* In the agent's task: the answer to one message of SMP, 0 for none. `request` and `answer` may not overlap. */
+/* Handle one SMP request and return the size of the response, or 0 if there is none. Call it from the agent's task.
+ * `request` and `answer` must not overlap. */
 size_t edge_answer(const uint8_t *request, size_t size, uint8_t *answer, size_t room);
 
-/* In the agent's task, ten times a second: ends leases, notices jobs that hang, and gives up an image on trial. */
+/* Expire leases, detect hung jobs, and roll back an unconfirmed image. Call it from the agent's task ten times per second. */
 void edge_tick(void);
 
-/* Whether SMP's own commands may change the board now: always without a key, else while somebody with it allows it. */
+/* Return whether the standard SMP commands may change the board now. Without a key they always may; with a key, only while a
+ * client that has the key has unlocked them. */
 bool edge_is_service_open(void);
 
-/* Ends all leases, before the agent stops. SMP's reset does it by itself. */
+/* End all leases. Call it before stopping the agent. The SMP reset command calls it automatically. */
 void edge_end(void);
 
 #ifdef __cplusplus

@@ -2,15 +2,15 @@
 
 #include <string.h>
 
-enum { NUMBER, NEGATIVE, BYTES, TEXT, LIST, MAP, TAG, SIMPLE, ENDLESS = 31, END = 0xFF, DEPTH_MAX = 8 };
+enum { NUMBER, NEGATIVE, BYTES, TEXT, LIST, MAP, TAG, SIMPLE, INDEFINITE = 31, BREAK = 0xFF, DEPTH_MAX = 8 };
 
-static bool read_head(edge_in *in, uint8_t *kind, uint8_t *info, uint64_t *size) {
+static bool read_head(edge_in *in, uint8_t *major_type, uint8_t *info, uint64_t *size) {
     if (in->at == NULL || in->at >= in->end) return false;
     uint8_t first = *in->at++;
-    *kind = first >> 5;
+    *major_type = first >> 5;
     *info = first & 31;
     *size = *info;
-    if (*info < 24 || *info == ENDLESS) return true;
+    if (*info < 24 || *info == INDEFINITE) return true;
     if (*info > 27) return false;
     size_t octets = (size_t)1 << (*info - 24);
     if ((size_t)(in->end - in->at) < octets) return false;
@@ -20,42 +20,42 @@ static bool read_head(edge_in *in, uint8_t *kind, uint8_t *info, uint64_t *size)
 }
 
 static bool skip(edge_in *in, int depth) {
-    uint8_t kind, info;
+    uint8_t major_type, info;
     uint64_t size;
-    if (depth == 0 || !read_head(in, &kind, &info, &size)) return false;
-    if (kind == SIMPLE) return info != ENDLESS;
-    if (kind < BYTES) return info != ENDLESS;
-    if (info == ENDLESS) {
-        if (kind == TAG) return false;
-        while (in->at < in->end && *in->at != END) {
+    if (depth == 0 || !read_head(in, &major_type, &info, &size)) return false;
+    if (major_type == SIMPLE) return info != INDEFINITE;
+    if (major_type < BYTES) return info != INDEFINITE;
+    if (info == INDEFINITE) {
+        if (major_type == TAG) return false;
+        while (in->at < in->end && *in->at != BREAK) {
             if (!skip(in, depth - 1)) return false;
         }
         return in->at < in->end && in->at++ != NULL;
     }
-    if (kind <= TEXT) {
+    if (major_type <= TEXT) {
         if (size > (uint64_t)(in->end - in->at)) return false;
         in->at += size;
         return true;
     }
-    if (kind == TAG) return skip(in, depth - 1);
-    if (size > (uint64_t)(in->end - in->at)) return false; /* each item takes a byte at least */
-    for (uint64_t left = kind == MAP ? 2 * size : size; left; left--) {
+    if (major_type == TAG) return skip(in, depth - 1);
+    if (size > (uint64_t)(in->end - in->at)) return false; /* each item needs at least one byte */
+    for (uint64_t remaining = major_type == MAP ? 2 * size : size; remaining; remaining--) {
         if (!skip(in, depth - 1)) return false;
     }
     return true;
 }
 
 bool edge_find(edge_in map, const char *key, edge_in *value) {
-    uint8_t kind, info;
+    uint8_t major_type, info;
     uint64_t size;
-    if (!read_head(&map, &kind, &info, &size) || kind != MAP) return false;
-    for (; info == ENDLESS || size; size--) {
-        if (map.at >= map.end || (info == ENDLESS && *map.at == END)) return false;
+    if (!read_head(&map, &major_type, &info, &size) || major_type != MAP) return false;
+    for (; info == INDEFINITE || size; size--) {
+        if (map.at >= map.end || (info == INDEFINITE && *map.at == BREAK)) return false;
         const char *text;
         size_t length;
-        bool is_it = edge_read_text(map, &text, &length) && length == strlen(key) && !memcmp(text, key, length);
+        bool is_match = edge_read_text(map, &text, &length) && length == strlen(key) && !memcmp(text, key, length);
         if (!skip(&map, DEPTH_MAX)) return false;
-        if (is_it) {
+        if (is_match) {
             *value = map;
             return map.at < map.end;
         }
@@ -64,68 +64,69 @@ bool edge_find(edge_in map, const char *key, edge_in *value) {
     return false;
 }
 
-bool edge_read_number(edge_in in, uint32_t *found) {
-    uint8_t kind, info;
+bool edge_read_number(edge_in in, uint32_t *result) {
+    uint8_t major_type, info;
     uint64_t size;
-    if (!read_head(&in, &kind, &info, &size) || kind != NUMBER || info == ENDLESS || size > UINT32_MAX) return false;
-    *found = (uint32_t)size;
+    if (!read_head(&in, &major_type, &info, &size) || major_type != NUMBER || info == INDEFINITE || size > UINT32_MAX) return false;
+    *result = (uint32_t)size;
     return true;
 }
 
-bool edge_find_number(edge_in map, const char *key, uint32_t *found) {
+bool edge_find_number(edge_in map, const char *key, uint32_t *result) {
     edge_in value;
-    return edge_find(map, key, &value) && edge_read_number(value, found);
+    return edge_find(map, key, &value) && edge_read_number(value, result);
 }
 
 bool edge_read_text(edge_in in, const char **text, size_t *size) {
-    uint8_t kind, info;
+    uint8_t major_type, info;
     uint64_t length;
-    if (!read_head(&in, &kind, &info, &length) || (kind != TEXT && kind != BYTES) || info == ENDLESS) return false;
+    if (!read_head(&in, &major_type, &info, &length) || (major_type != TEXT && major_type != BYTES) || info == INDEFINITE)
+        return false;
     if (length > (uint64_t)(in.end - in.at)) return false;
     *text = (const char *)in.at;
     *size = (size_t)length;
     return true;
 }
 
-static float half(uint16_t bits) {
+static float half_to_float(uint16_t bits) {
     int exponent = bits >> 10 & 31;
-    float found = (float)(bits & 1023);
-    if (exponent) found += 1024.0f;
-    for (int shift = exponent ? exponent - 25 : -24; shift; shift += shift < 0 ? 1 : -1) found *= shift < 0 ? 0.5f : 2.0f;
-    return bits & 0x8000 ? -found : found;
+    float result = (float)(bits & 1023);
+    if (exponent) result += 1024.0f;
+    for (int shift = exponent ? exponent - 25 : -24; shift; shift += shift < 0 ? 1 : -1) result *= shift < 0 ? 0.5f : 2.0f;
+    return bits & 0x8000 ? -result : result;
 }
 
-bool edge_read_value(edge_in in, edge_value *found) {
-    uint8_t kind, info;
+bool edge_read_value(edge_in in, edge_value *result) {
+    uint8_t major_type, info;
     uint64_t size;
-    if (!read_head(&in, &kind, &info, &size) || info == ENDLESS) return false;
-    if (kind == NUMBER || kind == NEGATIVE) {
+    if (!read_head(&in, &major_type, &info, &size) || info == INDEFINITE) return false;
+    if (major_type == NUMBER || major_type == NEGATIVE) {
         if (size > INT32_MAX) return false;
-        found->type = EDGE_INT;
-        found->is.whole = kind == NUMBER ? (int32_t)size : -1 - (int32_t)size;
+        result->type = EDGE_INT;
+        result->is.whole = major_type == NUMBER ? (int32_t)size : -1 - (int32_t)size;
         return true;
     }
-    if (kind != SIMPLE) return false;
+    if (major_type != SIMPLE) return false;
     if (info == 20 || info == 21) {
-        found->type = EDGE_BOOL;
-        found->is.flag = info == 21;
+        result->type = EDGE_BOOL;
+        result->is.flag = info == 21;
         return true;
     }
-    found->type = EDGE_FLOAT;
+    result->type = EDGE_FLOAT;
     if (info == 25) {
-        if ((size >> 10 & 31) == 31) return false; /* no number */
-        found->is.real = half((uint16_t)size);
+        if ((size >> 10 & 31) == 31) return false; /* infinity or NaN */
+        result->is.real = half_to_float((uint16_t)size);
     } else if (info == 26) {
         uint32_t bits = (uint32_t)size;
-        memcpy(&found->is.real, &bits, sizeof bits);
+        memcpy(&result->is.real, &bits, sizeof bits);
     } else if (info == 27) {
         double wide;
         memcpy(&wide, &size, sizeof size);
-        found->is.real = (float)wide;
+        result->is.real = (float)wide;
     } else {
         return false;
     }
-    return found->is.real - found->is.real == 0.0f; /* neither infinite nor no number */
+    return result->is.real - result->is.real == 0.0f; /* false for infinity and NaN */
 }
 
 static void put(edge_out *out, const void *data, size_t size) {
@@ -137,12 +138,12 @@ static void put(edge_out *out, const void *data, size_t size) {
     out->at += size;
 }
 
-static void write_head(edge_out *out, uint8_t kind, uint64_t size) {
+static void write_head(edge_out *out, uint8_t major_type, uint64_t size) {
     uint8_t head[9];
     size_t octets = size < 24 ? 0 : size <= UINT8_MAX ? 1 : size <= UINT16_MAX ? 2 : size <= UINT32_MAX ? 4 : 8;
     static const uint8_t info[] = {0, 24, 25, 0, 26, 0, 0, 0, 27};
-    head[0] = (uint8_t)(kind << 5 | (octets ? info[octets] : size));
-    for (size_t left = octets; left; left--, size >>= 8) head[left] = (uint8_t)size;
+    head[0] = (uint8_t)(major_type << 5 | (octets ? info[octets] : size));
+    for (size_t remaining = octets; remaining; remaining--, size >>= 8) head[remaining] = (uint8_t)size;
     put(out, head, 1 + octets);
 }
 
@@ -177,7 +178,7 @@ void edge_write_value(edge_out *out, const edge_value *value) {
         uint8_t octets[5] = {0xFA};
         uint32_t bits;
         memcpy(&bits, &value->is.real, sizeof bits);
-        for (int at = 4; at; at--, bits >>= 8) octets[at] = (uint8_t)bits;
+        for (int i = 4; i; i--, bits >>= 8) octets[i] = (uint8_t)bits;
         put(out, octets, sizeof octets);
     }
 }

@@ -1,4 +1,4 @@
-/* CBOR (RFC 8949) in place: nothing is copied, nothing is allocated. */
+/* In-place CBOR (RFC 8949) encoding and decoding, without copying or allocation. */
 #ifndef EDGE_CBOR_H
 #define EDGE_CBOR_H
 
@@ -10,13 +10,13 @@
 extern "C" {
 #endif
 
-/* Bytes that are read. After a fault `at` is NULL, and every further read fails. */
+/* Input cursor. If `at` is NULL, which marks an error, every read fails. */
 typedef struct {
     const uint8_t *at;
     const uint8_t *end;
 } edge_in;
 
-/* Bytes that are written. After they are full, `is_full` stays true and nothing more is written. */
+/* Output cursor. After an overflow, `is_full` stays true and nothing more is written. */
 typedef struct {
     uint8_t *at;
     uint8_t *end;
@@ -25,7 +25,7 @@ typedef struct {
 
 typedef enum { EDGE_INT, EDGE_BOOL, EDGE_FLOAT } edge_type;
 
-/* What a point has. */
+/* The value of a point. */
 typedef struct {
     edge_type type;
     union {
@@ -35,14 +35,14 @@ typedef struct {
     } is;
 } edge_value;
 
-/* The value behind a key of the map that begins at `map`. False where it is missing or the map is damaged. */
+/* Find the value of `key` in the map that starts at `map`. Return false if the key is missing or the map is malformed. */
 bool edge_find(edge_in map, const char *key, edge_in *value);
 bool edge_read_number(edge_in in, uint32_t *found);
 bool edge_find_number(edge_in map, const char *key, uint32_t *found);
-bool edge_read_text(edge_in in, const char **text, size_t *size); /* byte strings, too */
+bool edge_read_text(edge_in in, const char **text, size_t *size); /* also accepts byte strings */
 bool edge_read_value(edge_in in, edge_value *found);
 
-void edge_write_map(edge_out *out);   /* both end with edge_write_end */
+void edge_write_map(edge_out *out);   /* close a map or list with edge_write_end */
 void edge_write_list(edge_out *out);
 void edge_write_end(edge_out *out);
 void edge_write_number(edge_out *out, int64_t number);

@@ -5,7 +5,7 @@
 typedef struct {
     uint32_t state[8];
     uint8_t block[64];
-    size_t size; /* of all that went in */
+    size_t size; /* total bytes hashed */
 } sha256;
 
 static const uint32_t ROUND[64] = {
@@ -19,81 +19,81 @@ static const uint32_t ROUND[64] = {
     0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
 };
 
-static uint32_t turn(uint32_t word, int by) { return word >> by | word << (32 - by); }
+static uint32_t rotate_right(uint32_t word, int bits) { return word >> bits | word << (32 - bits); }
 
 static void digest_block(sha256 *hash) {
-    uint32_t words[16], now[8];
-    for (int at = 0; at < 16; at++) {
-        const uint8_t *four = hash->block + 4 * at;
-        words[at] = (uint32_t)four[0] << 24 | (uint32_t)four[1] << 16 | (uint32_t)four[2] << 8 | four[3];
+    uint32_t words[16], work[8];
+    for (int i = 0; i < 16; i++) {
+        const uint8_t *bytes = hash->block + 4 * i;
+        words[i] = (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];
     }
-    memcpy(now, hash->state, sizeof now);
+    memcpy(work, hash->state, sizeof work);
     for (int round = 0; round < 64; round++) {
         uint32_t *word = &words[round & 15];
         if (round >= 16) {
-            uint32_t old = words[(round + 1) & 15], young = words[(round + 14) & 15];
-            *word += (turn(old, 7) ^ turn(old, 18) ^ old >> 3) + words[(round + 9) & 15]
-                     + (turn(young, 17) ^ turn(young, 19) ^ young >> 10);
+            uint32_t w15 = words[(round + 1) & 15], w2 = words[(round + 14) & 15];
+            *word += (rotate_right(w15, 7) ^ rotate_right(w15, 18) ^ w15 >> 3) + words[(round + 9) & 15]
+                     + (rotate_right(w2, 17) ^ rotate_right(w2, 19) ^ w2 >> 10);
         }
-        uint32_t one = now[7] + (turn(now[4], 6) ^ turn(now[4], 11) ^ turn(now[4], 25))
-                       + ((now[4] & now[5]) ^ (~now[4] & now[6])) + ROUND[round] + *word;
-        uint32_t two = (turn(now[0], 2) ^ turn(now[0], 13) ^ turn(now[0], 22))
-                       + ((now[0] & now[1]) ^ (now[0] & now[2]) ^ (now[1] & now[2]));
-        memmove(now + 1, now, 7 * sizeof *now);
-        now[4] += one;
-        now[0] = one + two;
+        uint32_t t1 = work[7] + (rotate_right(work[4], 6) ^ rotate_right(work[4], 11) ^ rotate_right(work[4], 25))
+                       + ((work[4] & work[5]) ^ (~work[4] & work[6])) + ROUND[round] + *word;
+        uint32_t t2 = (rotate_right(work[0], 2) ^ rotate_right(work[0], 13) ^ rotate_right(work[0], 22))
+                       + ((work[0] & work[1]) ^ (work[0] & work[2]) ^ (work[1] & work[2]));
+        memmove(work + 1, work, 7 * sizeof *work);
+        work[4] += t1;
+        work[0] = t1 + t2;
     }
-    for (int at = 0; at < 8; at++) hash->state[at] += now[at];
+    for (int i = 0; i < 8; i++) hash->state[i] += work[i];
 }
 
-static void begin(sha256 *hash) {
-    static const uint32_t START[8] = {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
+static void sha256_init(sha256 *hash) {
+    static const uint32_t INITIAL_STATE[8] = {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
                                       0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19};
-    memcpy(hash->state, START, sizeof START);
+    memcpy(hash->state, INITIAL_STATE, sizeof INITIAL_STATE);
     hash->size = 0;
 }
 
-static void add(sha256 *hash, const void *data, size_t size) {
-    const uint8_t *at = data;
+static void sha256_update(sha256 *hash, const void *data, size_t size) {
+    const uint8_t *next = data;
     while (size--) {
-        hash->block[hash->size++ % 64] = *at++;
+        hash->block[hash->size++ % 64] = *next++;
         if (hash->size % 64 == 0) digest_block(hash);
     }
 }
 
-static void finish(sha256 *hash, uint8_t digest[32]) {
+static void sha256_final(sha256 *hash, uint8_t digest[32]) {
     uint64_t bits = (uint64_t)hash->size * 8;
-    add(hash, "\x80", 1);
-    while (hash->size % 64 != 56) add(hash, "", 1);
-    for (int at = 7; at >= 0; at--) {
-        uint8_t octet = (uint8_t)(bits >> 8 * at);
-        add(hash, &octet, 1);
+    sha256_update(hash, "\x80", 1);
+    while (hash->size % 64 != 56) sha256_update(hash, "", 1);
+    for (int i = 7; i >= 0; i--) {
+        uint8_t octet = (uint8_t)(bits >> 8 * i);
+        sha256_update(hash, &octet, 1);
     }
-    for (int at = 0; at < 32; at++) digest[at] = (uint8_t)(hash->state[at / 4] >> (24 - at % 4 * 8));
+    for (int i = 0; i < 32; i++) digest[i] = (uint8_t)(hash->state[i / 4] >> (24 - i % 4 * 8));
 }
 
-static void begin_with(sha256 *hash, const uint8_t *key, uint8_t pad) {
-    begin(hash);
-    for (int at = 0; at < 64; at++) {
-        uint8_t octet = (uint8_t)((at < 32 ? key[at] : 0) ^ pad);
-        add(hash, &octet, 1);
+static void init_with_key(sha256 *hash, const uint8_t *key, uint8_t pad) {
+    sha256_init(hash);
+    for (int i = 0; i < 64; i++) {
+        uint8_t octet = (uint8_t)((i < 32 ? key[i] : 0) ^ pad);
+        sha256_update(hash, &octet, 1);
     }
 }
 
 void edge_hmac(const uint8_t key[32], const void *first, size_t first_size, const void *second,
                size_t second_size, uint8_t mac[EDGE_MAC_BYTES]) {
     sha256 hash;
-    begin_with(&hash, key, 0x36);
-    add(&hash, first, first_size);
-    add(&hash, second, second_size);
-    finish(&hash, mac);
-    begin_with(&hash, key, 0x5c);
-    add(&hash, mac, EDGE_MAC_BYTES);
-    finish(&hash, mac);
+    init_with_key(&hash, key, 0x36);
+    sha256_update(&hash, first, first_size);
+    sha256_update(&hash, second, second_size);
+    sha256_final(&hash, mac);
+    init_with_key(&hash, key, 0x5c);
+    sha256_update(&hash, mac, EDGE_MAC_BYTES);
+    sha256_final(&hash, mac);
 }
 
-bool edge_is_equal(const uint8_t *one, const uint8_t *other, size_t size) {
+bool edge_is_equal(const uint8_t *a, const uint8_t *b, size_t size) {
     uint8_t difference = 0;
-    while (size--) difference |= *one++ ^ *other++;
+    while (size--) difference |= *a++ ^ *b++;
     return difference == 0;
 }

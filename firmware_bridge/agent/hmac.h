@@ -12,12 +12,12 @@ extern "C" {
 
 enum { EDGE_MAC_BYTES = 32 };
 
-/* Of two pieces, one behind the other. */
+/* Compute the MAC of `first` followed by `second`. */
 void edge_hmac(const uint8_t key[32], const void *first, size_t first_size, const void *second,
                size_t second_size, uint8_t mac[EDGE_MAC_BYTES]);
 
-/* In a time that does not depend on where they differ. */
-bool edge_is_equal(const uint8_t *one, const uint8_t *other, size_t size);
+/* Compare two byte strings in constant time. */
+bool edge_is_equal(const uint8_t *a, const uint8_t *b, size_t size);
 
 #ifdef __cplusplus
 }

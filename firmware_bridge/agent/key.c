@@ -1,15 +1,16 @@
-/* Over a network changes need the board's key. On a serial port neither this file nor hmac.c is needed. */
+/* Signed changes, for boards on a network. A board on a serial port needs neither this file nor hmac.c. */
 #include "hmac.h"
 #include "inside.h"
 
 static const uint8_t *key;
 
-/* Every change has "mac" as its last key: over the nonce and all bytes in front of it. */
+/* The last key of every change request is "mac". The MAC covers the nonce and all bytes of the request that precede the MAC. */
 static bool is_signed(const uint8_t *request, size_t size) {
     const char *mac;
     size_t length;
     edge_in in;
-    if (!edge_find((edge_in){request + HEADER, request + size}, "mac", &in) || !edge_read_text(in, &mac, &length)) return false;
+    if (!edge_find((edge_in){request + HEADER_BYTES, request + size}, "mac", &in) || !edge_read_text(in, &mac, &length))
+        return false;
     if (length != EDGE_MAC_BYTES || (const uint8_t *)mac + length != request + size) return false;
     uint8_t expected[EDGE_MAC_BYTES];
     edge_hmac(key, edge_agent.nonce, sizeof edge_agent.nonce, request, size - EDGE_MAC_BYTES, expected);

@@ -1,5 +1,5 @@
-/* What the agent needs of a system. A port has these functions; `ports/` has some.
- * All may be called from the agent's task only, except edge_port_now_us, _lock, _unlock and _current. */
+/* The interface between the agent and the operating system. A port implements these functions; see `ports/`.
+ * Only the agent's task may call them, except for edge_port_now_us, _lock, _unlock and _current. */
 #ifndef EDGE_PORT_H
 #define EDGE_PORT_H
 
@@ -11,17 +11,17 @@
 extern "C" {
 #endif
 
-enum { EDGE_UNKNOWN = -1 }; /* for figures that the system does not have */
+enum { EDGE_UNKNOWN = -1 }; /* for values that the system does not provide */
 
 typedef enum { EDGE_READY, EDGE_WAITING, EDGE_SLEEPING, EDGE_SUSPENDED, EDGE_ENDED } edge_task_state;
 
 typedef struct {
     uint32_t number;
     const char *name;
-    int32_t priority; /* as the system has it */
+    int32_t priority; /* in the system's own numbering */
     edge_task_state state;
-    int32_t stack_bytes, stack_free_bytes; /* free: the least that ever was */
-    int64_t runtime; /* since the start, in any unit */
+    int32_t stack_bytes, stack_free_bytes; /* stack_free_bytes is the lowest value so far */
+    int64_t runtime; /* since boot, in any unit */
 } edge_task;
 
 typedef struct {
@@ -44,38 +44,38 @@ typedef struct {
 
 typedef struct {
     const char *name;
-    int64_t period_ms; /* 0: it runs once */
-    int64_t left_ms;   /* EDGE_UNKNOWN: it stands still */
+    int64_t period_ms; /* 0: one-shot timer */
+    int64_t left_ms;   /* EDGE_UNKNOWN: the timer is stopped */
 } edge_timer;
 
 typedef struct {
     const char *system;  /* "FreeRTOS 11.1" */
-    const char *reset;   /* why it started last: "power", "watchdog" … */
-    uint32_t boot;       /* counts starts; 0 where nothing keeps it */
-    bool is_low_urgent;  /* the lower priority is the more urgent one */
-    bool is_trial;       /* the bootloader brings the image before back at the next start, as nobody confirmed this one */
-    bool has_unlisted_tasks; /* the port's last list of tasks had no room for all of them */
+    const char *reset;   /* reason for the last reset: "power", "watchdog" … */
+    uint32_t boot;       /* boot count; 0 if the board does not store it */
+    bool is_low_urgent;  /* a lower number means a higher priority */
+    bool is_trial;       /* the image is unconfirmed: the bootloader restores the previous one at the next boot */
+    bool has_unlisted_tasks; /* the port's last task list was too small to hold all tasks */
 } edge_system;
 
 uint64_t edge_port_now_us(void);
-void edge_port_lock(void); /* for some instructions: interrupts off, or a mutex */
+void edge_port_lock(void); /* held for a few instructions: disable interrupts or lock a mutex */
 void edge_port_unlock(void);
 uint32_t edge_port_current(void); /* number of the running task */
 void edge_port_random(uint8_t *bytes, size_t size);
 void edge_port_system(edge_system *found);
 
-/* The one at `index`; false behind the last one, or where the system has none. */
+/* Get the item at `index`. Return false if `index` is past the last item, or if the system has no such items. */
 bool edge_port_task(uint32_t index, edge_task *found);
 bool edge_port_heap(uint32_t index, edge_heap *found);
 bool edge_port_pool(uint32_t index, edge_pool *found);
 bool edge_port_interrupt(uint32_t index, edge_interrupt *found);
 bool edge_port_timer(uint32_t index, edge_timer *found);
 
-/* False where the system cannot do it. */
+/* These return false if the system cannot perform the operation. */
 bool edge_port_suspend(uint32_t task, bool is_suspended);
 bool edge_port_priority(uint32_t task, int32_t priority);
 bool edge_port_mask(uint32_t interrupt, bool is_masked);
-bool edge_port_reset(void); /* soon: the answer still goes out */
+bool edge_port_reset(void); /* resets after a short delay, so that the response is still sent */
 
 #ifdef __cplusplus
 }

@@ -1,38 +1,39 @@
-/* What the firmware tells: values, jobs, locks, and events that come of them. */
+/* Functions through which the firmware reports values, jobs and locks, and the events that result from them. */
 #include "inside.h"
 
 #include <string.h>
 
-/* At most what 32 bits hold: over an hour is not a short time again. */
-uint32_t edge_span_us(uint64_t from, uint64_t to) {
+/* Return the elapsed time, saturated at 32 bits so that a span of over an hour does not wrap around to a short one. */
+uint32_t edge_elapsed_us(uint64_t from, uint64_t to) {
     if (to <= from) return 0;
     return to - from > UINT32_MAX ? UINT32_MAX : (uint32_t)(to - from);
 }
 
-static void add(edge_events *events, edge_event event) { /* with the lock */
+static void append_event(edge_events *events, edge_event event) { /* the caller holds the lock */
     if (events->added == UINT32_MAX) events->added = 0, edge_agent.renumbered++;
-    edge_event *place = &events->last[events->added % EDGE_EVENTS];
+    edge_event *slot = &events->last[events->added % EDGE_EVENTS];
     event.number = ++events->added;
     event.at_ms = now_ms();
-    *place = event;
+    *slot = event;
 }
 
 void edge_add_event(edge_event_kind kind, uint16_t which, uint32_t value) {
-    add(&edge_agent.events, (edge_event){.kind = (uint8_t)kind, .which = which, .value = value});
+    append_event(&edge_agent.events, (edge_event){.kind = (uint8_t)kind, .which = which, .value = value});
 }
 
 void edge_log(const char *text, int32_t number) {
     edge_port_lock();
-    add(&edge_agent.log, (edge_event){.text = text, .value = (uint32_t)number});
+    append_event(&edge_agent.log, (edge_event){.text = text, .value = (uint32_t)number});
     edge_port_unlock();
 }
 
-/* After nearly 2^32 changes: cursors end, as with a new start, and no point is left out. */
+/* Renumber the changes before the 32-bit counter wraps. This invalidates cursors, as a reboot does, so clients miss no
+ * point. */
 static void renumber(void) {
     edge_agent.changes = 0;
     edge_agent.renumbered++;
-    for (uint16_t at = 0; at < edge_agent.board->point_count; at++) {
-        if (edge_agent.board->point_states[at].changed) edge_agent.board->point_states[at].changed = ++edge_agent.changes;
+    for (uint16_t i = 0; i < edge_agent.board->point_count; i++) {
+        if (edge_agent.board->point_states[i].changed) edge_agent.board->point_states[i].changed = ++edge_agent.changes;
     }
 }
 
@@ -52,12 +53,12 @@ static void set_state(uint16_t point, const edge_value *value) {
 }
 
 void edge_set(uint16_t point, edge_value value) {
-    edge_value whole; /* without chance bytes beside a bool */
-    memset(&whole, 0, sizeof whole);
-    whole.type = value.type;
-    if (value.type == EDGE_BOOL) whole.is.flag = value.is.flag;
-    else whole.is = value.is;
-    set_state(point, &whole);
+    edge_value normalised; /* zeroed, so that the unused bytes of a bool compare equal */
+    memset(&normalised, 0, sizeof normalised);
+    normalised.type = value.type;
+    if (value.type == EDGE_BOOL) normalised.is.flag = value.is.flag;
+    else normalised.is = value.is;
+    set_state(point, &normalised);
 }
 
 void edge_set_bad(uint16_t point) { set_state(point, NULL); }
@@ -68,22 +69,22 @@ void edge_job_begins(uint16_t job) {
     uint64_t now = edge_port_now_us();
     uint32_t task = edge_port_current();
     edge_port_lock();
-    if (!state->due_us || !info->period_us || now < state->due_us) state->due_us = now; /* the first one came late */
-    uint32_t late = edge_span_us(state->due_us, now);
-    if (late > state->latest_us) state->latest_us = late;
+    if (!state->due_us || !info->period_us || now < state->due_us) state->due_us = now; /* the first run may have been late */
+    uint32_t latency_us = edge_elapsed_us(state->due_us, now);
+    if (latency_us > state->latest_us) state->latest_us = latency_us;
     state->begun_us = now;
     state->task = task;
     state->is_running = true;
     edge_port_unlock();
 }
 
-static void judge_deadline(uint16_t job, uint64_t now) { /* with the lock */
+static void check_deadline(uint16_t job, uint64_t now) { /* the caller holds the lock */
     edge_job_state *state = &edge_agent.board->job_states[job];
-    uint32_t since = edge_span_us(state->due_us, now), deadline_us = edge_agent.board->jobs[job].deadline_us;
-    if (!state->due_us || state->is_missed || !deadline_us || since <= deadline_us) return;
+    uint32_t elapsed_us = edge_elapsed_us(state->due_us, now), deadline_us = edge_agent.board->jobs[job].deadline_us;
+    if (!state->due_us || state->is_missed || !deadline_us || elapsed_us <= deadline_us) return;
     state->is_missed = true;
     state->missed++;
-    edge_add_event(MISSED, job, since);
+    edge_add_event(MISSED, job, elapsed_us);
 }
 
 void edge_job_ends(uint16_t job) {
@@ -91,26 +92,26 @@ void edge_job_ends(uint16_t job) {
     edge_job_state *state = &edge_agent.board->job_states[job];
     uint64_t now = edge_port_now_us();
     edge_port_lock();
-    uint32_t took = edge_span_us(state->begun_us, now);
+    uint32_t duration_us = edge_elapsed_us(state->begun_us, now);
     state->runs++;
     state->is_running = false;
-    if (took > state->longest_us) state->longest_us = took;
-    judge_deadline(job, now);
+    if (duration_us > state->longest_us) state->longest_us = duration_us;
+    check_deadline(job, now);
     state->is_missed = false;
     state->due_us = info->period_us ? state->due_us + info->period_us : 0;
-    if (info->period_us && state->due_us + info->period_us < now) state->due_us = now; /* whole periods were left out */
+    if (info->period_us && state->due_us + info->period_us < now) state->due_us = now; /* entire periods were skipped */
     edge_port_unlock();
 }
 
-/* Whether the first of two priorities is the more urgent one. */
-static bool is_before(int32_t one, int32_t other) { return edge_agent.is_low_urgent ? one < other : one > other; }
+/* Return whether the first priority is more urgent than the second. */
+static bool is_more_urgent(int32_t first, int32_t second) { return edge_agent.is_low_urgent ? first < second : first > second; }
 
 void edge_lock_wanted(uint16_t lock, int32_t priority) {
     edge_lock_state *state = &edge_agent.board->lock_states[lock];
     edge_port_lock();
     if (state->is_taken) {
         if (!state->waiters++) state->waits_since_us = edge_port_now_us();
-        if (is_before(priority, state->owner_priority)) {
+        if (is_more_urgent(priority, state->owner_priority)) {
             state->inversions++;
             edge_add_event(INVERSION, lock, state->owner);
         }
@@ -122,7 +123,7 @@ void edge_lock_taken(uint16_t lock, int32_t priority) {
     edge_lock_state *state = &edge_agent.board->lock_states[lock];
     edge_port_lock();
     if (state->waiters) {
-        uint32_t waited = edge_span_us(state->waits_since_us, edge_port_now_us());
+        uint32_t waited = edge_elapsed_us(state->waits_since_us, edge_port_now_us());
         if (waited > state->longest_wait_us) state->longest_wait_us = waited;
         state->waiters--;
     }
@@ -147,34 +148,34 @@ void edge_lock_given(uint16_t lock) {
 void edge_watchdog_fed(void) {
     uint64_t now = edge_port_now_us();
     edge_port_lock();
-    uint32_t unfed = edge_agent.fed_us ? edge_span_us(edge_agent.fed_us, now) : 0;
+    uint32_t unfed = edge_agent.fed_us ? edge_elapsed_us(edge_agent.fed_us, now) : 0;
     if (unfed > edge_agent.longest_unfed_us) edge_agent.longest_unfed_us = unfed;
     edge_agent.fed_us = now;
     edge_port_unlock();
 }
 
-/* Times of 32 bits begin anew after 49 days. What is older than 24 days stays so old, and does not look fresh again. */
-void edge_keep_old(uint64_t now_us) {
-    if (now_us - edge_agent.aged_us <= 3600000000U) return; /* once an hour is enough */
+/* 32-bit timestamps wrap around after 49 days. Clamp ages at 24 days, so that an old timestamp never appears recent again. */
+void edge_clamp_old_timestamps(uint64_t now_us) {
+    if (now_us - edge_agent.last_clamp_us <= 3600000000U) return; /* once an hour is enough */
     uint32_t now = (uint32_t)(now_us / 1000), oldest = now - (1U << 31);
-    edge_agent.aged_us = now_us;
-    for (uint16_t at = 0; at < edge_agent.board->point_count; at++) {
+    edge_agent.last_clamp_us = now_us;
+    for (uint16_t i = 0; i < edge_agent.board->point_count; i++) {
         edge_port_lock();
-        if (now - edge_agent.board->point_states[at].at_ms > 1U << 31) edge_agent.board->point_states[at].at_ms = oldest;
+        if (now - edge_agent.board->point_states[i].at_ms > 1U << 31) edge_agent.board->point_states[i].at_ms = oldest;
         edge_port_unlock();
     }
-    for (int at = 0; at < 2 * EDGE_EVENTS; at++) {
-        edge_event *event = &(at < EDGE_EVENTS ? &edge_agent.events : &edge_agent.log)->last[at % EDGE_EVENTS];
+    for (int i = 0; i < 2 * EDGE_EVENTS; i++) {
+        edge_event *event = &(i < EDGE_EVENTS ? &edge_agent.events : &edge_agent.log)->last[i % EDGE_EVENTS];
         edge_port_lock();
         if (now - event->at_ms > 1U << 31) event->at_ms = oldest;
         edge_port_unlock();
     }
 }
 
-void edge_judge_deadlines(uint64_t now_us) {
+void edge_check_deadlines(uint64_t now_us) {
     for (uint16_t job = 0; job < edge_agent.board->job_count; job++) {
         edge_port_lock();
-        judge_deadline(job, now_us);
+        check_deadline(job, now_us);
         edge_port_unlock();
     }
 }

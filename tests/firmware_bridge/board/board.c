@@ -1,5 +1,5 @@
-/* A mixer's board on the emulated mps2-an385, with faults of its own: a deadline that is missed, a lock that the wrong
- * task holds, and a counter that a timer's interrupt drives. It answers on its serial port. */
+/* A mixer's board on the emulated mps2-an385, with deliberate faults: a missed deadline and a lock held by the wrong task. A
+ * timer interrupt drives a counter. The board serves requests on its serial port. */
 #include "agent.h"
 #include "kernel.h"
 #include "serial.h"
@@ -39,27 +39,27 @@ static bool is_timer_masked;
 static volatile uint8_t input[2048];
 static volatile uint32_t input_end;
 
-static void took(int which, uint64_t begun) {
-    uint32_t us = (uint32_t)(now_us() - begun);
-    if (us > longest_us[which]) longest_us[which] = us;
+static void record_duration(int index, uint64_t start_us) {
+    uint32_t us = (uint32_t)(now_us() - start_us);
+    if (us > longest_us[index]) longest_us[index] = us;
 }
 
 void uart_handler(void) {
-    uint64_t begun = now_us();
+    uint64_t start_us = now_us();
     REGISTER(UART + UART_INTERRUPT) = 2;
     while (REGISTER(UART + UART_STATE) & 2) input[input_end++ % sizeof input] = (uint8_t)REGISTER(UART + UART_DATA);
     input_count++;
-    took(0, begun);
+    record_duration(0, start_us);
 }
 
 void timer_handler(void) {
-    uint64_t begun = now_us();
+    uint64_t start_us = now_us();
     REGISTER(TIMER + 12) = 1;
     pulses++;
-    took(1, begun);
+    record_duration(1, start_us);
 }
 
-/* Tasks, the most urgent first */
+/* Tasks, highest priority first */
 
 static void take_bus(void) {
     edge_lock_wanted(BUS, tasks[running].priority);
@@ -72,26 +72,26 @@ static void give_bus(void) {
     lock_give(&bus);
 }
 
-static void mix(void) { /* every 10 ms; each twentieth time it needs the bus */
+static void mix(void) { /* runs every 10 ms; every 20th run needs the bus */
     uint32_t due = (uint32_t)(now_us() / 1000);
-    for (uint32_t turn = 1;; turn++) {
+    for (uint32_t cycle = 1;; cycle++) {
         edge_job_begins(MIX);
-        if (turn % 20 == 0) take_bus();
+        if (cycle % 20 == 0) take_bus();
         work_us(200);
-        if (turn % 20 == 0) give_bus();
+        if (cycle % 20 == 0) give_bus();
         edge_set(PULSES, (edge_value){.type = EDGE_INT, .is.whole = (int32_t)pulses});
         edge_job_ends(MIX);
         due += 10;
-        int32_t left = (int32_t)(due - (uint32_t)(now_us() / 1000));
-        sleep_ms(left > 0 ? (uint32_t)left : 1);
+        int32_t remaining = (int32_t)(due - (uint32_t)(now_us() / 1000));
+        sleep_ms(remaining > 0 ? (uint32_t)remaining : 1);
     }
 }
 
-__attribute__((unused)) static void radio(void) { /* needs no bus, and keeps the task away that holds it */
+__attribute__((unused)) static void radio(void) { /* does not use the bus, but preempts the task that holds it */
     for (;; sleep_ms(60)) work_us(15000);
 }
 
-__attribute__((unused)) static void record(void) { /* holds the bus for long */
+__attribute__((unused)) static void record(void) { /* holds the bus for a long time */
     for (;; sleep_ms(5)) {
         take_bus();
         work_us(10000);
@@ -104,15 +104,15 @@ static void put(uint8_t byte) {
     REGISTER(UART + UART_DATA) = byte;
 }
 
-static void answer(void) {
+static void serve(void) {
     static edge_serial serial;
     static uint8_t reply[EDGE_MESSAGE_BYTES];
     edge_set(SPEED, (edge_value){.type = EDGE_INT, .is.whole = 600});
-    for (uint32_t taken = 0;; sleep_ms(2)) {
-        while (taken != input_end) {
-            size_t size = edge_serial_take(&serial, input[taken++ % sizeof input]);
-            size_t answered = size ? edge_answer(serial.message + 2, size, reply, sizeof reply) : 0;
-            if (answered) edge_serial_send(reply, answered, put);
+    for (uint32_t consumed = 0;; sleep_ms(2)) {
+        while (consumed != input_end) {
+            size_t size = edge_serial_take(&serial, input[consumed++ % sizeof input]);
+            size_t reply_size = size ? edge_answer(serial.message + 2, size, reply, sizeof reply) : 0;
+            if (reply_size) edge_serial_send(reply, reply_size, put);
         }
         edge_tick();
     }
@@ -126,33 +126,33 @@ void edge_port_unlock(void) { interrupts_on(); }
 uint32_t edge_port_current(void) { return (uint32_t)running; }
 void edge_port_random(uint8_t *bytes, size_t size) { while (size--) bytes[size] = (uint8_t)(REGISTER(TIMER + 4) * 167 + size); }
 
-void edge_port_system(edge_system *found) {
-    *found = (edge_system){.system = "test kernel", .reset = "power", .boot = 1, .is_low_urgent = false};
+void edge_port_system(edge_system *out) {
+    *out = (edge_system){.system = "test kernel", .reset = "power", .boot = 1, .is_low_urgent = false};
 }
 
-bool edge_port_task(uint32_t index, edge_task *found) {
+bool edge_port_task(uint32_t index, edge_task *out) {
     if (index >= (uint32_t)task_count) return false;
-    const task *one = &tasks[index];
-    *found = (edge_task){
-        .number = index, .name = one->name, .priority = one->priority,
-        .state = one->is_suspended ? EDGE_SUSPENDED : one->wakes ? EDGE_SLEEPING : EDGE_READY,
+    const task *entry = &tasks[index];
+    *out = (edge_task){
+        .number = index, .name = entry->name, .priority = entry->priority,
+        .state = entry->is_suspended ? EDGE_SUSPENDED : entry->wake_ms ? EDGE_SLEEPING : EDGE_READY,
         .stack_bytes = STACK_WORDS * 4, .stack_free_bytes = (int32_t)stack_free_bytes((int)index),
-        .runtime = (int64_t)one->ran_us,
+        .runtime = (int64_t)entry->ran_us,
     };
     return true;
 }
 
-bool edge_port_interrupt(uint32_t index, edge_interrupt *found) {
+bool edge_port_interrupt(uint32_t index, edge_interrupt *out) {
     if (index > 1) return false;
-    *found = index ? (edge_interrupt){.number = TIMER_IRQ, .name = "timer", .count = pulses, .is_masked = is_timer_masked}
+    *out = index ? (edge_interrupt){.number = TIMER_IRQ, .name = "timer", .count = pulses, .is_masked = is_timer_masked}
                    : (edge_interrupt){.number = UART_INPUT_IRQ, .name = "uart", .count = input_count};
-    found->longest_us = (int32_t)longest_us[index];
+    out->longest_us = (int32_t)longest_us[index];
     return true;
 }
 
-bool edge_port_heap(uint32_t index, edge_heap *found) { return (void)index, (void)found, false; }
-bool edge_port_timer(uint32_t index, edge_timer *found) { return (void)index, (void)found, false; }
-bool edge_port_pool(uint32_t index, edge_pool *found) { return (void)index, (void)found, false; }
+bool edge_port_heap(uint32_t index, edge_heap *out) { return (void)index, (void)out, false; }
+bool edge_port_timer(uint32_t index, edge_timer *out) { return (void)index, (void)out, false; }
+bool edge_port_pool(uint32_t index, edge_pool *out) { return (void)index, (void)out, false; }
 
 bool edge_port_suspend(uint32_t task, bool is_suspended) {
     tasks[task].is_suspended = is_suspended;
@@ -176,7 +176,7 @@ bool edge_port_reset(void) {
     return true;
 }
 
-/* Start */
+/* Startup */
 
 extern uint32_t loaded[], data_start[], data_end[], bss_start[], bss_end[];
 void pendsv_handler(void);
@@ -191,7 +191,7 @@ void start(void) {
     REGISTER(TIMER) = 9;
     edge_begin(&board);
     task_add("mix", 4, mix);
-    task_add("answer", 3, answer);
+    task_add("answer", 3, serve);
 #ifndef WITHOUT_FAULTS
     task_add("radio", 2, radio);
     task_add("record", 1, record);

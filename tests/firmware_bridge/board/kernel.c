@@ -6,13 +6,13 @@ enum { SYST_CSR = 0xE000E010, SYST_RVR = 0xE000E014, SYST_CVR = 0xE000E018, ICSR
 enum { PENDSV_SET = 1 << 28, TICK_PENDING = 1 << 26, UNUSED_WORD = 0xA5A5A5A5 };
 
 task tasks[TASKS_MAX];
-int task_count = 1, running; /* the first one is idle */
+int task_count = 1, running; /* task 0 is the idle task */
 static uint32_t stacks[TASKS_MAX][STACK_WORDS] __attribute__((aligned(8)));
 static volatile uint32_t ticks;
 static int depth;
 
 void *memcpy(void *to, const void *from, size_t size) {
-    for (char *at = to; size; size--) *at++ = *(const char *)from, from = (const char *)from + 1;
+    for (char *next = to; size; size--) *next++ = *(const char *)from, from = (const char *)from + 1;
     return to;
 }
 void *memmove(void *to, const void *from, size_t size) {
@@ -21,11 +21,11 @@ void *memmove(void *to, const void *from, size_t size) {
     return to;
 }
 void *memset(void *to, int byte, size_t size) {
-    for (char *at = to; size; size--) *at++ = (char)byte;
+    for (char *next = to; size; size--) *next++ = (char)byte;
     return to;
 }
-int memcmp(const void *one, const void *other, size_t size) {
-    const unsigned char *a = one, *b = other;
+int memcmp(const void *first, const void *second, size_t size) {
+    const unsigned char *a = first, *b = second;
     for (; size; size--, a++, b++) if (*a != *b) return *a - *b;
     return 0;
 }
@@ -34,9 +34,9 @@ size_t strlen(const char *text) {
     while (text[size]) size++;
     return size;
 }
-int strcmp(const char *one, const char *other) {
-    while (*one && *one == *other) one++, other++;
-    return (unsigned char)*one - (unsigned char)*other;
+int strcmp(const char *first, const char *second) {
+    while (*first && *first == *second) first++, second++;
+    return (unsigned char)*first - (unsigned char)*second;
 }
 
 void interrupts_off(void) {
@@ -49,26 +49,26 @@ void interrupts_on(void) {
 }
 
 uint64_t now_us(void) {
-    static uint64_t whole, last; /* ms, which ticks are the low half of */
+    static uint64_t total_ms, last; /* `ticks` is the low half of total_ms */
     interrupts_off();
-    uint32_t left = REGISTER(SYST_CVR), ms = ticks;
-    if (REGISTER(ICSR) & TICK_PENDING) left = REGISTER(SYST_CVR), ms++;
-    whole += (uint32_t)(ms - (uint32_t)whole);
-    uint64_t found = whole * 1000 + (CYCLES_PER_US * 1000 - 1 - left) / CYCLES_PER_US;
-    if (found < last) found = last; /* the emulator's counter begins anew before its interrupt comes */
-    last = found;
+    uint32_t remaining = REGISTER(SYST_CVR), ms = ticks;
+    if (REGISTER(ICSR) & TICK_PENDING) remaining = REGISTER(SYST_CVR), ms++;
+    total_ms += (uint32_t)(ms - (uint32_t)total_ms);
+    uint64_t result = total_ms * 1000 + (CYCLES_PER_US * 1000 - 1 - remaining) / CYCLES_PER_US;
+    if (result < last) result = last; /* the emulator's counter wraps before its interrupt arrives */
+    last = result;
     interrupts_on();
-    return found;
+    return result;
 }
 
-static void ended(void) { for (;;) sleep_ms(1000); }
+static void on_task_return(void) { for (;;) sleep_ms(1000); }
 
 void task_add(const char *name, int priority, void (*run)(void)) {
     uint32_t *stack = stacks[task_count];
-    for (int at = 0; at < STACK_WORDS; at++) stack[at] = UNUSED_WORD;
+    for (int i = 0; i < STACK_WORDS; i++) stack[i] = UNUSED_WORD;
     stack += STACK_WORDS - 16;
     memset(stack, 0, 16 * sizeof *stack);
-    stack[13] = (uint32_t)ended;
+    stack[13] = (uint32_t)on_task_return;
     stack[14] = (uint32_t)run;
     stack[15] = 1u << 24; /* Thumb */
     tasks[task_count++] = (task){.stack = stack, .name = name, .priority = priority};
@@ -82,19 +82,19 @@ uint32_t stack_free_bytes(int index) {
 
 static void reschedule(void) { REGISTER(ICSR) = PENDSV_SET; }
 
-/* From the context switch: the stack of the task that runs next. */
+/* Return the stack of the next task to run. Called from the context switch. */
 __attribute__((used)) static uint32_t *next_stack(uint32_t *stack) {
     uint64_t now = now_us();
     tasks[running].stack = stack;
     tasks[running].ran_us += now - tasks[running].since_us;
     int best = 0; /* idle is always ready */
-    for (int at = 1; at < task_count; at++) {
-        if (!tasks[at].wakes && !tasks[at].is_suspended && tasks[at].priority > tasks[best].priority) best = at;
+    for (int i = 1; i < task_count; i++) {
+        if (!tasks[i].wake_ms && !tasks[i].is_suspended && tasks[i].priority > tasks[best].priority) best = i;
     }
-    /* Equal ones take turns */
+    /* Round robin among tasks of equal priority */
     for (int step = 1; step < task_count; step++) {
-        int at = (running + step) % task_count;
-        if (!tasks[at].wakes && !tasks[at].is_suspended && tasks[at].priority == tasks[best].priority) { best = at; break; }
+        int i = (running + step) % task_count;
+        if (!tasks[i].wake_ms && !tasks[i].is_suspended && tasks[i].priority == tasks[best].priority) { best = i; break; }
     }
     running = best;
     tasks[best].since_us = now;
@@ -108,15 +108,15 @@ __attribute__((naked)) void pendsv_handler(void) {
 
 void tick_handler(void) {
     ticks++;
-    for (int at = 0; at < task_count; at++) {
-        if (tasks[at].wakes && (int32_t)(ticks - tasks[at].wakes) >= 0) tasks[at].wakes = 0;
+    for (int i = 0; i < task_count; i++) {
+        if (tasks[i].wake_ms && (int32_t)(ticks - tasks[i].wake_ms) >= 0) tasks[i].wake_ms = 0;
     }
     reschedule();
 }
 
 void sleep_ms(uint32_t ms) {
     interrupts_off();
-    tasks[running].wakes = ticks + ms ? ticks + ms : 1;
+    tasks[running].wake_ms = ticks + ms ? ticks + ms : 1;
     reschedule();
     interrupts_on();
     __asm volatile("isb");
@@ -142,9 +142,9 @@ void lock_give(lock *lock) { lock->owner = 0; }
 
 void kernel_run(void) {
     uint32_t *stack = stacks[0];
-    for (int at = 0; at < STACK_WORDS; at++) stack[at] = UNUSED_WORD;
+    for (int i = 0; i < STACK_WORDS; i++) stack[i] = UNUSED_WORD;
     tasks[0] = (task){.name = "idle", .priority = -1};
-    REGISTER(SHPR3) = 0x80FF0000; /* the context switch after all interrupts */
+    REGISTER(SHPR3) = 0x80FF0000; /* the context switch has the lowest interrupt priority */
     REGISTER(SYST_RVR) = CYCLES_PER_US * 1000 - 1;
     REGISTER(SYST_CVR) = 0;
     REGISTER(SYST_CSR) = 7;

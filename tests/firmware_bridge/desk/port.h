@@ -1,4 +1,4 @@
-/* A system whose time and tasks the test sets. */
+/* A fake system whose time and tasks the test controls. */
 #ifndef DESK_PORT_H
 #define DESK_PORT_H
 
@@ -6,13 +6,13 @@
 
 enum { DESK_TASKS = 3, DESK_HEAPS = 9, DESK_POOLS = 4 };
 
-extern uint64_t desk_us;              /* the time */
+extern uint64_t desk_now_us; /* the current time */
 extern edge_task desk_tasks[DESK_TASKS];
 extern uint32_t desk_task_count;
-extern bool desk_obeys;               /* false: nothing can be suspended or changed */
+extern bool desk_controls_succeed; /* false: suspending, changing priorities and masking fail */
 extern bool desk_is_masked;
-extern uint32_t desk_asked_in_lock;   /* calls that only the agent's task may make, made inside a lock */
+extern uint32_t desk_system_calls_in_lock; /* calls of edge_port_system while the lock was held */
 extern bool desk_is_reset;
-extern bool desk_is_trial;            /* nobody confirmed the image */
+extern bool desk_is_trial; /* the image is unconfirmed */
 
 #endif

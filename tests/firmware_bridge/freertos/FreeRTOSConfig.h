@@ -1,4 +1,4 @@
-/* The kernel's POSIX port, with the options that the agent's README names. */
+/* Configuration for the kernel's POSIX port, with the options that the agent's README lists. */
 #ifndef FREERTOS_CONFIG_H
 #define FREERTOS_CONFIG_H
 

@@ -1,4 +1,4 @@
-// A board with the FreeRTOS kernel as a Linux program: `board PORT` answers on 127.0.0.1, UDP.
+// A board with the FreeRTOS kernel as a Linux program: `board PORT` serves UDP on 127.0.0.1.
 // It is C++, so that it links only if the agent's headers declare C linkage.
 #include "agent.h"
 #include "ports/freertos/port.h"
@@ -45,7 +45,7 @@ static void set_number(uint16_t point, int32_t number) {
     edge_set(point, value);
 }
 
-static void wait_for_ever(void *) {
+static void sleep_forever(void *) {
     for (;;) vTaskDelay(configTICK_RATE_HZ);
 }
 
@@ -55,11 +55,11 @@ static TaskHandle_t start(TaskFunction_t run, const char *name, UBaseType_t prio
     return task;
 }
 
-// The test's levers: the number of further tasks, a jump of the agent's clock, and the end of a task.
+// Points that let the test set the number of extra tasks, advance the agent's clock, and delete a task.
 static bool write_point(uint16_t point, const edge_value *value) {
     int32_t number = value->is.whole;
     if (value->type != EDGE_INT || number < 0 || (point == WORKERS && number > WORKERS_MAX)) return false;
-    while (point == WORKERS && worker_count < number) workers[worker_count++] = start(wait_for_ever, "worker", 1);
+    while (point == WORKERS && worker_count < number) workers[worker_count++] = start(sleep_forever, "worker", 1);
     while (point == WORKERS && worker_count > number) vTaskDelete(workers[--worker_count]);
     if (point == SKIP_S) skipped_us += uint64_t(number) * 1000000;
     if (point == DELETE_PUMP) vTaskDelete(pump_task);
@@ -83,13 +83,13 @@ static void agent(void *) {
         socklen_t length = sizeof peer;
         set_number(PRIORITY, int32_t(uxTaskPriorityGet(control_task)));
         ssize_t size = recvfrom(server, request, sizeof request, MSG_DONTWAIT, (sockaddr *)&peer, &length);
-        size_t answered = size > 0 ? edge_answer(request, size_t(size), response, sizeof response) : 0;
-        if (answered) sendto(server, response, answered, 0, (sockaddr *)&peer, length);
+        size_t response_size = size > 0 ? edge_answer(request, size_t(size), response, sizeof response) : 0;
+        if (response_size) sendto(server, response, response_size, 0, (sockaddr *)&peer, length);
         edge_tick();
     }
 }
 
-int main(int count, char **words) {
+int main(int argc, char **argv) {
     static const edge_point points[POINTS] = {
         {"cycles", "", nullptr},    {"priority", "", nullptr},        {"workers", "", write_point},
         {"skip", "s", write_point}, {"delete_pump", "", write_point}};
@@ -99,7 +99,7 @@ int main(int count, char **words) {
     static edge_job_state job_states[1];
     static edge_board board;
     static uint8_t key[EDGE_KEY_BYTES];
-    if (count != 2) return 2;
+    if (argc != 2) return 2;
     board.name = "freertos 1.0";
     board.points = points, board.point_states = point_states, board.point_count = POINTS;
     board.jobs = jobs, board.job_states = job_states, board.job_count = 1;
@@ -108,12 +108,12 @@ int main(int count, char **words) {
     edge_begin(&board);
     edge_require_key(key);
 
-    sockaddr_in here = {};
-    here.sin_family = AF_INET;
-    here.sin_port = htons(uint16_t(atoi(words[1])));
-    here.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    sockaddr_in address = {};
+    address.sin_family = AF_INET;
+    address.sin_port = htons(uint16_t(atoi(argv[1])));
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     server = socket(AF_INET, SOCK_DGRAM, 0);
-    if (bind(server, (sockaddr *)&here, sizeof here)) return perror("bind"), 1;
+    if (bind(server, (sockaddr *)&address, sizeof address)) return perror("bind"), 1;
     puts("ready");
     fflush(stdout);
 
@@ -121,7 +121,7 @@ int main(int count, char **words) {
     xTimerStart(report, 0);
     edge_freertos_timer(report);
     control_task = start(control, "control", 4);
-    pump_task = start(wait_for_ever, "pump", 2);
+    pump_task = start(sleep_forever, "pump", 2);
     start(agent, "agent", 3);
     vTaskStartScheduler();
     return 1;

@@ -1,5 +1,5 @@
-/* FreeRTOS 10.4 and later. Your project builds the kernel; FreeRTOSConfig.h needs configUSE_TRACE_FACILITY 1, and for
- * loads configGENERATE_RUN_TIME_STATS 1. The functions at the end of port.h are your board's. */
+/* Port for FreeRTOS 10.4 and later. Your project builds the kernel. FreeRTOSConfig.h needs configUSE_TRACE_FACILITY 1, and
+ * configGENERATE_RUN_TIME_STATS 1 for task loads. Your board implements the functions at the end of port.h. */
 #include "../../port.h"
 #include "port.h"
 
@@ -16,7 +16,7 @@
 #endif
 
 #if configUSE_MUTEXES
-#define PRIORITY(status) (status)->uxBasePriority /* without what it has inherited for some time */
+#define PRIORITY(status) (status)->uxBasePriority /* excludes a temporarily inherited priority */
 #else
 #define PRIORITY(status) (status)->uxCurrentPriority
 #endif
@@ -24,22 +24,22 @@
 static TaskStatus_t tasks[EDGE_FREERTOS_TASKS];
 static char names[EDGE_FREERTOS_TASKS][configMAX_TASK_NAME_LEN];
 static UBaseType_t task_count;
-static bool is_overflowed; /* the kernel has more tasks than `tasks` holds, which is then the last list that did fit */
+static bool is_overflowed; /* there are more tasks than fit in `tasks`, which keeps the last list that did fit */
 
-/* The scheduler stands still meanwhile. The kernel's own names end with their tasks, so they are copied. */
+/* List the tasks while the scheduler is suspended. Names are copied because the kernel frees them when a task is deleted. */
 static void list_tasks(void) {
     vTaskSuspendAll();
     UBaseType_t count = uxTaskGetSystemState(tasks, EDGE_FREERTOS_TASKS, NULL); /* 0 if they do not fit: nothing is written */
-    for (UBaseType_t at = 0; at < count; at++) {
-        strncpy(names[at], tasks[at].pcTaskName, sizeof names[at] - 1);
-        tasks[at].pcTaskName = names[at];
+    for (UBaseType_t i = 0; i < count; i++) {
+        strncpy(names[i], tasks[i].pcTaskName, sizeof names[i] - 1);
+        tasks[i].pcTaskName = names[i];
     }
     (void)xTaskResumeAll();
     is_overflowed = count == 0;
     if (!is_overflowed) task_count = count;
 }
 
-static const TaskStatus_t *status_of(uint32_t index) {
+static const TaskStatus_t *get_status(uint32_t index) {
     if (index == 0) list_tasks();
     return !is_overflowed && index < task_count ? &tasks[index] : NULL;
 }
@@ -50,25 +50,25 @@ static bool has_number(TaskHandle_t handle, UBaseType_t number) {
     return status.xTaskNumber == number;
 }
 
-/* Whether a task of an earlier list still exists, so that its lease ends although no new list can be made. */
+/* Return whether a previously listed task still exists, so that its lease can end while there are too many tasks to list. */
 static bool still_exists(const TaskStatus_t *listed) {
 #if defined(INCLUDE_xTaskGetHandle) && INCLUDE_xTaskGetHandle
     TaskHandle_t named = xTaskGetHandle(listed->pcTaskName);
     if (named == NULL) return false;
     if (named == listed->xHandle) return has_number(named, listed->xTaskNumber) && eTaskGetState(named) != eDeleted;
 #endif
-    /* The control block may have been freed, so it is only read. A task number is never used twice, and the kernel
-     * reports these two states only for a block that points to one of its own lists. A ready task is tried again. */
+    /* The control block may have been freed, so it is only read. Task numbers are never reused, and the kernel reports these
+     * two states only for a block that points to one of its own lists. A ready task is retried later. */
     if (!has_number(listed->xHandle, listed->xTaskNumber)) return false;
     eTaskState state = eTaskGetState(listed->xHandle);
     return state == eSuspended || state == eBlocked;
 }
 
-/* Listed anew: the handle of a task that ended meanwhile would point into memory of others. */
-static TaskHandle_t handle_of(uint32_t number) {
+/* Refresh the list first: the handle of a deleted task could point to memory that has been reused. */
+static TaskHandle_t find_handle(uint32_t number) {
     list_tasks();
-    for (uint32_t at = 0; at < task_count; at++) {
-        if (tasks[at].xTaskNumber == number) return !is_overflowed || still_exists(&tasks[at]) ? tasks[at].xHandle : NULL;
+    for (uint32_t i = 0; i < task_count; i++) {
+        if (tasks[i].xTaskNumber == number) return !is_overflowed || still_exists(&tasks[i]) ? tasks[i].xHandle : NULL;
     }
     return NULL;
 }
@@ -85,16 +85,16 @@ uint32_t edge_port_current(void) {
     return (uint32_t)status.xTaskNumber;
 }
 
-void edge_port_system(edge_system *found) {
-    *found = (edge_system){.system = "FreeRTOS " tskKERNEL_VERSION_NUMBER, .reset = edge_freertos_reset_reason(),
+void edge_port_system(edge_system *out) {
+    *out = (edge_system){.system = "FreeRTOS " tskKERNEL_VERSION_NUMBER, .reset = edge_freertos_reset_reason(),
                              .is_trial = edge_freertos_is_trial(), .has_unlisted_tasks = is_overflowed};
 }
 
-bool edge_port_task(uint32_t index, edge_task *found) {
+bool edge_port_task(uint32_t index, edge_task *out) {
     static const edge_task_state STATES[] = {EDGE_READY, EDGE_READY, EDGE_WAITING, EDGE_SUSPENDED, EDGE_ENDED};
-    const TaskStatus_t *status = status_of(index);
+    const TaskStatus_t *status = get_status(index);
     if (status == NULL) return false;
-    *found = (edge_task){
+    *out = (edge_task){
         .number = (uint32_t)status->xTaskNumber, .name = status->pcTaskName, .priority = (int32_t)PRIORITY(status),
         .state = status->eCurrentState <= eDeleted ? STATES[status->eCurrentState] : EDGE_ENDED,
         .stack_bytes = EDGE_UNKNOWN, .stack_free_bytes = (int32_t)(status->usStackHighWaterMark * sizeof(StackType_t)),
@@ -107,19 +107,19 @@ bool edge_port_task(uint32_t index, edge_task *found) {
     return true;
 }
 
-bool edge_port_heap(uint32_t index, edge_heap *found) {
-#if configSUPPORT_DYNAMIC_ALLOCATION && defined(EDGE_FREERTOS_HEAP_STATS) /* heap_4.c and heap_5.c have them */
+bool edge_port_heap(uint32_t index, edge_heap *out) {
+#if configSUPPORT_DYNAMIC_ALLOCATION && defined(EDGE_FREERTOS_HEAP_STATS) /* needs heap_4.c or heap_5.c */
     HeapStats_t heap;
     if (index) return false;
     vPortGetHeapStats(&heap);
-    *found = (edge_heap){
+    *out = (edge_heap){
         .name = "main", .bytes = EDGE_UNKNOWN, .free = (int32_t)heap.xAvailableHeapSpaceInBytes,
         .lowest_free = (int32_t)heap.xMinimumEverFreeBytesRemaining,
         .largest_free = (int32_t)heap.xSizeOfLargestFreeBlockInBytes,
     };
     return true;
 #else
-    return (void)index, (void)found, false;
+    return (void)index, (void)out, false;
 #endif
 }
 
@@ -127,31 +127,31 @@ bool edge_port_heap(uint32_t index, edge_heap *found) {
 static TimerHandle_t timers[EDGE_FREERTOS_TIMERS];
 
 bool edge_freertos_timer(TimerHandle_t timer) {
-    for (int at = 0; at < EDGE_FREERTOS_TIMERS; at++) {
-        if (timers[at] == NULL) return timers[at] = timer, true;
+    for (int i = 0; i < EDGE_FREERTOS_TIMERS; i++) {
+        if (timers[i] == NULL) return timers[i] = timer, true;
     }
     return false;
 }
 
-bool edge_port_timer(uint32_t index, edge_timer *found) {
+bool edge_port_timer(uint32_t index, edge_timer *out) {
     TimerHandle_t timer = index < EDGE_FREERTOS_TIMERS ? timers[index] : NULL;
     if (timer == NULL) return false;
-    TickType_t left = xTimerGetExpiryTime(timer) - xTaskGetTickCount(); /* ticks may have begun anew between them */
-    *found = (edge_timer){.name = pcTimerGetName(timer), .left_ms = EDGE_UNKNOWN};
-    if (uxTimerGetReloadMode(timer)) found->period_ms = (int64_t)xTimerGetPeriod(timer) * 1000 / configTICK_RATE_HZ;
-    if (xTimerIsTimerActive(timer)) found->left_ms = (int64_t)left * 1000 / configTICK_RATE_HZ;
+    TickType_t remaining = xTimerGetExpiryTime(timer) - xTaskGetTickCount(); /* the tick count may wrap around */
+    *out = (edge_timer){.name = pcTimerGetName(timer), .left_ms = EDGE_UNKNOWN};
+    if (uxTimerGetReloadMode(timer)) out->period_ms = (int64_t)xTimerGetPeriod(timer) * 1000 / configTICK_RATE_HZ;
+    if (xTimerIsTimerActive(timer)) out->left_ms = (int64_t)remaining * 1000 / configTICK_RATE_HZ;
     return true;
 }
 #else
-bool edge_port_timer(uint32_t index, edge_timer *found) { return (void)index, (void)found, false; }
+bool edge_port_timer(uint32_t index, edge_timer *out) { return (void)index, (void)out, false; }
 #endif
 
-bool edge_port_pool(uint32_t index, edge_pool *found) { return (void)index, (void)found, false; }
-bool edge_port_interrupt(uint32_t index, edge_interrupt *found) { return (void)index, (void)found, false; }
+bool edge_port_pool(uint32_t index, edge_pool *out) { return (void)index, (void)out, false; }
+bool edge_port_interrupt(uint32_t index, edge_interrupt *out) { return (void)index, (void)out, false; }
 bool edge_port_mask(uint32_t interrupt, bool is_masked) { return (void)interrupt, (void)is_masked, false; }
 
 bool edge_port_suspend(uint32_t task, bool is_suspended) {
-    TaskHandle_t handle = handle_of(task);
+    TaskHandle_t handle = find_handle(task);
     if (handle == NULL) return false;
     if (is_suspended) vTaskSuspend(handle);
     else vTaskResume(handle);
@@ -159,7 +159,7 @@ bool edge_port_suspend(uint32_t task, bool is_suspended) {
 }
 
 bool edge_port_priority(uint32_t task, int32_t priority) {
-    TaskHandle_t handle = handle_of(task);
+    TaskHandle_t handle = find_handle(task);
     if (handle == NULL || priority < 0 || priority >= (int32_t)configMAX_PRIORITIES) return false;
     vTaskPrioritySet(handle, (UBaseType_t)priority);
     return true;

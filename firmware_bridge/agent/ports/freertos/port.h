@@ -10,20 +10,20 @@ extern "C" {
 #endif
 
 #ifndef EDGE_FREERTOS_TASKS
-#define EDGE_FREERTOS_TASKS 16 /* with more, none is shown, and the gateway says to raise this */
+#define EDGE_FREERTOS_TASKS 16 /* with more tasks, none is listed, and the gateway reports that this limit is too low */
 #endif
 
 enum { EDGE_FREERTOS_TIMERS = 8 };
 
 struct tmrTimerControl;
-bool edge_freertos_timer(struct tmrTimerControl *timer); /* shows it; with configUSE_TIMERS */
+bool edge_freertos_timer(struct tmrTimerControl *timer); /* registers a timer to report; needs configUSE_TIMERS */
 
-/* Your board's. */
-uint64_t edge_freertos_now_us(void);                  /* from a timer of 1 MHz, say */
-void edge_freertos_random(uint8_t *bytes, size_t size); /* from its generator: keys depend on it */
-const char *edge_freertos_reset_reason(void);         /* from its status register: "power", "watchdog" … */
-bool edge_freertos_reset(void);                       /* within a tenth of a second; false: never */
-bool edge_freertos_is_trial(void);                    /* the bootloader's image on trial; without a bootloader false */
+/* Your board implements these functions. */
+uint64_t edge_freertos_now_us(void);                  /* for example from a 1 MHz timer */
+void edge_freertos_random(uint8_t *bytes, size_t size); /* from the board's random number generator; signed changes depend on it */
+const char *edge_freertos_reset_reason(void);         /* from the status register: "power", "watchdog" … */
+bool edge_freertos_reset(void);                       /* resets within 0.1 s; returns false if it cannot */
+bool edge_freertos_is_trial(void);                    /* whether the image is on probation; false without a bootloader */
 
 #ifdef __cplusplus
 }

@@ -1,4 +1,5 @@
-/* Threads of a Linux program as tasks: to try the agent at a desk, and for controllers that run Linux. */
+/* Port that reports the threads of a Linux program as tasks: for trying the agent on a PC, and for controllers that run
+ * Linux. */
 #define _GNU_SOURCE
 #include "../../port.h"
 #include "port.h"
@@ -15,7 +16,7 @@ typedef struct {
     pthread_t thread;
     clockid_t clock;
     size_t stack_bytes;
-} known_thread;
+} registered_thread;
 
 static struct {
     const char *name;
@@ -23,22 +24,22 @@ static struct {
 } timers[EDGE_POSIX_TIMERS];
 static uint32_t timer_count;
 
-static known_thread threads[EDGE_POSIX_THREADS];
+static registered_thread threads[EDGE_POSIX_THREADS];
 static uint32_t thread_count;
 static _Thread_local uint32_t current;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static bool is_reset_wanted;
+static bool is_reset_requested;
 
 void edge_posix_thread(const char *name) {
     edge_port_lock();
     if (thread_count < EDGE_POSIX_THREADS) {
-        known_thread *one = &threads[thread_count];
+        registered_thread *entry = &threads[thread_count];
         pthread_attr_t attributes;
-        one->name = name;
-        one->thread = pthread_self();
-        pthread_getcpuclockid(one->thread, &one->clock);
-        if (pthread_getattr_np(one->thread, &attributes) == 0) {
-            pthread_attr_getstacksize(&attributes, &one->stack_bytes);
+        entry->name = name;
+        entry->thread = pthread_self();
+        pthread_getcpuclockid(entry->thread, &entry->clock);
+        if (pthread_getattr_np(entry->thread, &attributes) == 0) {
+            pthread_attr_getstacksize(&attributes, &entry->stack_bytes);
             pthread_attr_destroy(&attributes);
         }
         current = ++thread_count;
@@ -55,7 +56,7 @@ void edge_posix_timer(const char *name, timer_t timer) {
     edge_port_unlock();
 }
 
-bool edge_posix_is_reset_wanted(void) { return is_reset_wanted; }
+bool edge_posix_is_reset_wanted(void) { return is_reset_requested; }
 
 static uint64_t now_us(clockid_t clock) {
     struct timespec now;
@@ -75,45 +76,46 @@ uint32_t edge_port_current(void) { return current; }
 
 void edge_port_random(uint8_t *bytes, size_t size) {
     while (size) {
-        ssize_t got = getrandom(bytes, size, 0);
-        if (got > 0) bytes += got, size -= (size_t)got;
+        ssize_t received = getrandom(bytes, size, 0);
+        if (received > 0) bytes += received, size -= (size_t)received;
     }
 }
 
-void edge_port_system(edge_system *found) {
+void edge_port_system(edge_system *out) {
     static char system[96];
     struct utsname kernel;
     if (!system[0] && uname(&kernel) == 0) snprintf(system, sizeof system, "%.16s %.64s", kernel.sysname, kernel.release);
-    *found = (edge_system){.system = system, .reset = "started", .boot = 0, .is_low_urgent = false};
+    *out = (edge_system){.system = system, .reset = "started", .boot = 0, .is_low_urgent = false};
 }
 
-bool edge_port_task(uint32_t index, edge_task *found) {
+bool edge_port_task(uint32_t index, edge_task *out) {
     struct sched_param parameters = {0};
     int policy = 0;
     if (index >= thread_count) return false;
-    const known_thread *one = &threads[index];
-    pthread_getschedparam(one->thread, &policy, &parameters);
-    *found = (edge_task){
-        .number = index + 1, .name = one->name, .priority = parameters.sched_priority, .state = EDGE_READY,
-        .stack_bytes = (int32_t)one->stack_bytes, .stack_free_bytes = EDGE_UNKNOWN, .runtime = (int64_t)now_us(one->clock),
+    const registered_thread *entry = &threads[index];
+    pthread_getschedparam(entry->thread, &policy, &parameters);
+    *out = (edge_task){
+        .number = index + 1, .name = entry->name, .priority = parameters.sched_priority, .state = EDGE_READY,
+        .stack_bytes = (int32_t)entry->stack_bytes, .stack_free_bytes = EDGE_UNKNOWN, .runtime = (int64_t)now_us(entry->clock),
     };
     return true;
 }
 
-static int64_t ms_of(struct timespec span) { return (int64_t)span.tv_sec * 1000 + span.tv_nsec / 1000000; }
+static int64_t to_ms(struct timespec span) { return (int64_t)span.tv_sec * 1000 + span.tv_nsec / 1000000; }
 
-bool edge_port_timer(uint32_t index, edge_timer *found) {
-    struct itimerspec set;
-    if (index >= timer_count || timer_gettime(timers[index].timer, &set)) return false;
-    bool is_running = set.it_value.tv_sec || set.it_value.tv_nsec;
-    *found = (edge_timer){
-        .name = timers[index].name, .period_ms = ms_of(set.it_interval), .left_ms = is_running ? ms_of(set.it_value) : EDGE_UNKNOWN};
+bool edge_port_timer(uint32_t index, edge_timer *out) {
+    struct itimerspec setting;
+    if (index >= timer_count || timer_gettime(timers[index].timer, &setting)) return false;
+    bool is_running = setting.it_value.tv_sec || setting.it_value.tv_nsec;
+    *out = (edge_timer){
+        .name = timers[index].name, .period_ms = to_ms(setting.it_interval),
+        .left_ms = is_running ? to_ms(setting.it_value) : EDGE_UNKNOWN};
     return true;
 }
 
-bool edge_port_heap(uint32_t index, edge_heap *found) { return (void)index, (void)found, false; }
-bool edge_port_pool(uint32_t index, edge_pool *found) { return (void)index, (void)found, false; }
-bool edge_port_interrupt(uint32_t index, edge_interrupt *found) { return (void)index, (void)found, false; }
+bool edge_port_heap(uint32_t index, edge_heap *out) { return (void)index, (void)out, false; }
+bool edge_port_pool(uint32_t index, edge_pool *out) { return (void)index, (void)out, false; }
+bool edge_port_interrupt(uint32_t index, edge_interrupt *out) { return (void)index, (void)out, false; }
 bool edge_port_suspend(uint32_t task, bool is_suspended) { return (void)task, (void)is_suspended, false; }
 bool edge_port_mask(uint32_t interrupt, bool is_masked) { return (void)interrupt, (void)is_masked, false; }
 
@@ -123,4 +125,4 @@ bool edge_port_priority(uint32_t task, int32_t priority) {
     return task && task <= thread_count && pthread_setschedparam(threads[task - 1].thread, policy, &parameters) == 0;
 }
 
-bool edge_port_reset(void) { return is_reset_wanted = true; }
+bool edge_port_reset(void) { return is_reset_requested = true; }

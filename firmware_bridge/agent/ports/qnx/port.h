@@ -9,14 +9,14 @@ extern "C" {
 #endif
 
 #ifndef EDGE_QNX_THREADS
-#define EDGE_QNX_THREADS 64 /* more are not shown */
+#define EDGE_QNX_THREADS 64 /* further threads are not listed */
 #endif
 
 enum { EDGE_QNX_PROCESSES = 8 };
 
-/* Shows the threads of another process, as "NAME.1", "NAME.2" … False where it cannot be opened. */
+/* Report the threads of another process as "NAME.1", "NAME.2" … Return false if the process cannot be opened. */
 bool edge_qnx_watch(const char *name, pid_t process);
-bool edge_qnx_is_reset_wanted(void); /* then, with the answer sent, call sysmgr_reboot() */
+bool edge_qnx_is_reset_wanted(void); /* if true, send the response and then call sysmgr_reboot() */
 
 #ifdef __cplusplus
 }

@@ -9,16 +9,16 @@ extern "C" {
 #endif
 
 #ifndef EDGE_ZEPHYR_THREADS
-#define EDGE_ZEPHYR_THREADS 32 /* more are not shown */
+#define EDGE_ZEPHYR_THREADS 32 /* further threads are not listed */
 #endif
 
-enum { EDGE_ZEPHYR_POOLS = 8, EDGE_ZEPHYR_TIMERS = 8 }; /* more are not shown */
+enum { EDGE_ZEPHYR_POOLS = 8, EDGE_ZEPHYR_TIMERS = 8 }; /* further pools and timers are not listed */
 
-/* Zephyr does not list these itself: show those that matter. False where there are too many. */
+/* Register a pool or timer to report, because Zephyr does not list them. Return false if too many are registered. */
 bool edge_zephyr_pool(const char *name, struct k_mem_slab *pool);
 bool edge_zephyr_timer(const char *name, struct k_timer *timer);
 
-/* Answers as a group of Zephyr's SMP server, behind edge_begin and edge_require_key. */
+/* Register the agent as a group of Zephyr's SMP server. Call it after edge_begin and edge_require_key. */
 void edge_zephyr_serve(void);
 
 #ifdef __cplusplus

@@ -14,9 +14,9 @@ typedef struct {
 } Recipe;
 
 static UA_Server *server;
-static UA_UInt16 space;
+static UA_UInt16 namespace_index;
 
-static UA_NodeId node(char *name) { return UA_NODEID_STRING(space, name); }
+static UA_NodeId node(char *name) { return UA_NODEID_STRING(namespace_index, name); }
 
 static void add_variant(char *name, UA_Variant value, UA_Int32 rank) {
     UA_VariableAttributes attributes = UA_VariableAttributes_default;
@@ -27,7 +27,7 @@ static void add_variant(char *name, UA_Variant value, UA_Int32 rank) {
     attributes.arrayDimensionsSize = value.arrayDimensionsSize;
     attributes.accessLevel = UA_ACCESSLEVELMASK_READ | UA_ACCESSLEVELMASK_WRITE;
     CHECK(UA_Server_addVariableNode(server, node(name), node("Press"), UA_NS0ID(HASCOMPONENT),
-                                    UA_QUALIFIEDNAME(space, name), UA_NS0ID(BASEDATAVARIABLETYPE), attributes, NULL,
+                                    UA_QUALIFIEDNAME(namespace_index, name), UA_NS0ID(BASEDATAVARIABLETYPE), attributes, NULL,
                                     NULL));
 }
 
@@ -56,8 +56,8 @@ static void add_recipe(void) {
     };
     UA_DataType type = {
         .typeName = "Recipe",
-        .typeId = UA_NODEID_NUMERIC(space, 3001),
-        .binaryEncodingId = UA_NODEID_NUMERIC(space, 5001),
+        .typeId = UA_NODEID_NUMERIC(namespace_index, 3001),
+        .binaryEncodingId = UA_NODEID_NUMERIC(namespace_index, 5001),
         .memSize = sizeof(Recipe),
         .typeKind = UA_DATATYPEKIND_STRUCTURE,
         .pointerFree = true,
@@ -66,14 +66,14 @@ static void add_recipe(void) {
     };
     CHECK(UA_Server_addDataType(server, UA_NS0ID(STRUCTURE), &type));
     CHECK(UA_Server_addDataTypeNode(server, type.typeId, UA_NS0ID(STRUCTURE), UA_NS0ID(HASSUBTYPE),
-                                    UA_QUALIFIEDNAME(space, "Recipe"), UA_DataTypeAttributes_default, NULL, NULL));
+                                    UA_QUALIFIEDNAME(namespace_index, "Recipe"), UA_DataTypeAttributes_default, NULL, NULL));
     add("Recipe", &(Recipe){1.5f, 7}, UA_Server_findDataType(server, &type.typeId));
 }
 
 static void add_press(void) {
-    space = UA_Server_addNamespace(server, "urn:acme:press");
+    namespace_index = UA_Server_addNamespace(server, "urn:acme:press");
     CHECK(UA_Server_addObjectNode(server, node("Press"), UA_NS0ID(OBJECTSFOLDER), UA_NS0ID(ORGANIZES),
-                                  UA_QUALIFIEDNAME(space, "Press"), UA_NS0ID(BASEOBJECTTYPE),
+                                  UA_QUALIFIEDNAME(namespace_index, "Press"), UA_NS0ID(BASEOBJECTTYPE),
                                   UA_ObjectAttributes_default, NULL, NULL));
     UA_String xml = UA_STRING("<a>1</a>");
     add("Temp", &(UA_Double){20.5}, &UA_TYPES[UA_TYPES_DOUBLE]);

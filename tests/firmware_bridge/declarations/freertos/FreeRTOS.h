@@ -1,4 +1,4 @@
-/* What the agent's port uses, as the kernel's reference on freertos.org describes it. */
+/* The declarations that the agent's port uses, following the kernel reference on freertos.org. */
 #ifndef FREERTOS_H
 #define FREERTOS_H
 

@@ -1,4 +1,4 @@
-/* The port on a stand-in of FreeRTOS with two tasks, of which one ends. */
+/* Tests the port against a FreeRTOS stub with two tasks, one of which ends. */
 #include "../is.h"
 #include "port.h"
 #include "ports/freertos/port.h"
@@ -30,7 +30,7 @@ struct tmrTimerControl {
     bool is_active;
 } report = {"report", 2, true}, once = {"once", 0, false};
 
-TickType_t xTaskGetTickCount(void) { return (TickType_t)-3; } /* it begins anew before the timer ends */
+TickType_t xTaskGetTickCount(void) { return (TickType_t)-3; } /* wraps around before the timer expires */
 const char *pcTimerGetName(TimerHandle_t timer) { return timer->name; }
 TickType_t xTimerGetPeriod(TimerHandle_t timer) { return (void)timer, 500; }
 TickType_t xTimerGetExpiryTime(TimerHandle_t timer) { return timer->expires; }
@@ -40,7 +40,7 @@ BaseType_t xTimerIsTimerActive(TimerHandle_t timer) { return timer->is_active; }
 eTaskState eTaskGetState(TaskHandle_t task) { return task->is_suspended ? eSuspended : eBlocked; }
 void vTaskSuspendAll(void) { stopped++; }
 BaseType_t xTaskResumeAll(void) { return stopped-- > 0; }
-void desk_critical(int by) { critical += by; }
+void desk_critical(int delta) { critical += delta; }
 void vTaskSuspend(TaskHandle_t task) { task->is_suspended = 1; }
 void vTaskResume(TaskHandle_t task) { task->is_suspended = 0; }
 void vTaskPrioritySet(TaskHandle_t task, UBaseType_t priority) { task->priority = priority; }
@@ -51,16 +51,16 @@ static TaskStatus_t status(UBaseType_t number, struct desk_task *task) {
                           .eCurrentState = task->is_suspended ? eSuspended : eBlocked, .usStackHighWaterMark = 10};
 }
 
-void vTaskGetInfo(TaskHandle_t task, TaskStatus_t *found, BaseType_t is_stack_wanted, eTaskState state) {
-    (void)task, (void)is_stack_wanted, (void)state;
-    *found = status(2, &second);
+void vTaskGetInfo(TaskHandle_t task, TaskStatus_t *out, BaseType_t get_free_stack, eTaskState state) {
+    (void)task, (void)get_free_stack, (void)state;
+    *out = status(2, &second);
 }
 
-UBaseType_t uxTaskGetSystemState(TaskStatus_t *found, UBaseType_t room, uint32_t *total) {
+UBaseType_t uxTaskGetSystemState(TaskStatus_t *out, UBaseType_t capacity, uint32_t *total) {
     (void)total;
-    IS(stopped == 1 && room >= count);
-    found[0] = status(1, &first);
-    if (count > 1) found[1] = status(2, &second);
+    IS(stopped == 1 && capacity >= count);
+    out[0] = status(1, &first);
+    if (count > 1) out[1] = status(2, &second);
     return count;
 }
 
@@ -69,7 +69,7 @@ int main(void) {
     edge_heap heap;
     IS(edge_port_task(0, &task) && edge_port_task(1, &task) && !edge_port_task(2, &task));
     IS(!strcmp(task.name, "control") && task.priority == 5 && task.stack_free_bytes == 40 && task.state == EDGE_WAITING);
-    memset(second.name, 'x', sizeof second.name); /* as memory that others have now */
+    memset(second.name, 'x', sizeof second.name); /* simulate reuse of the memory */
     IS(!strcmp(task.name, "control") && edge_port_current() == 2);
     IS(edge_port_suspend(2, true) && second.is_suspended && edge_port_suspend(2, false) && !second.is_suspended);
     IS(edge_port_priority(2, 3) && second.priority == 3 && !edge_port_priority(2, 8) && !edge_port_priority(2, -1));
@@ -81,7 +81,7 @@ int main(void) {
     edge_system system;
     edge_port_system(&system);
     IS(system.is_trial);
-    count = 1; /* it ended: its handle is nobody's */
+    count = 1; /* the task has ended, so its handle is invalid */
     IS(!edge_port_suspend(2, true) && !edge_port_priority(2, 1) && !second.is_suspended && second.priority == 3);
     return stopped || critical;
 }

@@ -19,8 +19,8 @@ typedef struct {
     uint16_t usStackHighWaterMark;
 } TaskStatus_t;
 
-UBaseType_t uxTaskGetSystemState(TaskStatus_t *found, UBaseType_t room, uint32_t *total);
-void vTaskGetInfo(TaskHandle_t task, TaskStatus_t *found, BaseType_t is_stack_wanted, eTaskState state);
+UBaseType_t uxTaskGetSystemState(TaskStatus_t *out, UBaseType_t capacity, uint32_t *total);
+void vTaskGetInfo(TaskHandle_t task, TaskStatus_t *out, BaseType_t get_free_stack, eTaskState state);
 eTaskState eTaskGetState(TaskHandle_t task);
 void vTaskSuspendAll(void);
 TickType_t xTaskGetTickCount(void);
@@ -28,7 +28,7 @@ BaseType_t xTaskResumeAll(void);
 void vTaskSuspend(TaskHandle_t task);
 void vTaskResume(TaskHandle_t task);
 void vTaskPrioritySet(TaskHandle_t task, UBaseType_t priority);
-void desk_critical(int by);
+void desk_critical(int delta);
 #define taskENTER_CRITICAL() desk_critical(1)
 #define taskEXIT_CRITICAL() desk_critical(-1)
 

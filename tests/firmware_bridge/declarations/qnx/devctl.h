@@ -1,4 +1,4 @@
-/* What the agent's port uses, as the manuals of QNX SDP 8.0 describe it. */
+/* The declarations that the agent's port uses, following the QNX SDP 8.0 manuals. */
 #include <stddef.h>
 
-int devctl(int file, int command, void *data, size_t size, int *about);
+int devctl(int file, int command, void *data, size_t size, int *info);

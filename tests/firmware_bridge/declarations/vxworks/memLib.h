@@ -7,5 +7,5 @@ typedef struct {
 
 extern PART_ID memSysPartId;
 
-STATUS memPartInfoGet(PART_ID partition, MEM_PART_STATS *found);
+STATUS memPartInfoGet(PART_ID partition, MEM_PART_STATS *out);
 int memPartFindMax(PART_ID partition);

@@ -6,11 +6,11 @@ typedef struct {
     ptrdiff_t td_stackMargin;
 } TASK_DESC;
 
-int taskIdListGet(TASK_ID found[], int room);
+int taskIdListGet(TASK_ID out[], int capacity);
 TASK_ID taskIdSelf(void);
 char *taskName(TASK_ID task);
 BOOL taskIsReady(TASK_ID task);
 BOOL taskIsSuspended(TASK_ID task);
-STATUS taskInfoGet(TASK_ID task, TASK_DESC *found);
+STATUS taskInfoGet(TASK_ID task, TASK_DESC *out);
 STATUS taskPriorityGet(TASK_ID task, int *priority);
 STATUS taskPrioritySet(TASK_ID task, int priority);

@@ -1,4 +1,4 @@
-/* What the agent's port uses, as Wind River's reference manuals that are public describe it; ids have 64 bits. */
+/* The declarations that the agent's port uses, following Wind River's public reference manuals. IDs have 64 bits. */
 #ifndef VXWORKS_H
 #define VXWORKS_H
 

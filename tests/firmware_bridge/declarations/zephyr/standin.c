@@ -1,4 +1,4 @@
-/* The port and the group on a stand-in of Zephyr with two threads. */
+/* Tests the port and the SMP group against a Zephyr stub with two threads. */
 #include "../is.h"
 #include "agent.h"
 #include "ports/zephyr/port.h"
@@ -50,12 +50,12 @@ bool boot_is_img_confirmed(void) { return false; }
 void mgmt_register_group(struct mgmt_group *group) { registered = group; }
 void mgmt_callback_register(struct mgmt_callback *callback) { hook = callback; }
 
-static bool is_shut(uint16_t group, uint8_t id) {
-    struct mgmt_evt_op_cmd_arg asked = {group, id, {0}};
+static bool is_denied(uint16_t group, uint8_t id) {
+    struct mgmt_evt_op_cmd_arg command = {group, id, {0}};
     int32_t rc = 0;
-    uint16_t whose = 0;
+    uint16_t error_group = 0;
     bool stop = false;
-    return hook->callback(hook->event_id, MGMT_CB_OK, &rc, &whose, &stop, &asked, sizeof asked) == MGMT_CB_ERROR_RC && rc == 11;
+    return hook->callback(hook->event_id, MGMT_CB_OK, &rc, &error_group, &stop, &command, sizeof command) == MGMT_CB_ERROR_RC && rc == 11;
 }
 
 int main(void) {
@@ -86,16 +86,16 @@ int main(void) {
     edge_zephyr_serve();
     IS(scheduled && registered->mg_group_id == EDGE_GROUP && registered->mg_handlers_count == 17);
     IS(!strcmp(registered->mg_group_name, "edge-gateway"));
-    IS(is_shut(MGMT_GROUP_ID_OS, 5) && is_shut(MGMT_GROUP_ID_IMAGE, 1) && is_shut(MGMT_GROUP_ID_FS, 0));
-    IS(is_shut(ZEPHYR_MGMT_GRP_BASIC, 0));
-    IS(!is_shut(MGMT_GROUP_ID_OS, 0) && is_shut(MGMT_GROUP_ID_IMAGE, 0) && !is_shut(EDGE_GROUP, 13));
-    uint8_t request[] = {8, 0, 0, 1, 0, EDGE_GROUP, 1, 1, 0xA0}, reply[600] = {0xBF}; /* the tasks; the server has begun a map */
+    IS(is_denied(MGMT_GROUP_ID_OS, 5) && is_denied(MGMT_GROUP_ID_IMAGE, 1) && is_denied(MGMT_GROUP_ID_FS, 0));
+    IS(is_denied(ZEPHYR_MGMT_GRP_BASIC, 0));
+    IS(!is_denied(MGMT_GROUP_ID_OS, 0) && is_denied(MGMT_GROUP_ID_IMAGE, 0) && !is_denied(EDGE_GROUP, 13));
+    uint8_t request[] = {8, 0, 0, 1, 0, EDGE_GROUP, 1, 1, 0xA0}, reply[600] = {0xBF}; /* read tasks; the server has opened a map */
     struct net_buf in = {request + 8, 1};
     struct cbor_nb_reader reader = {&in, {{{NULL}, NULL}}};
     struct cbor_nb_writer writer = {NULL, {{{reply + 1}, reply + sizeof reply}}};
     IS(registered->mg_handlers[1].mh_read(&(struct smp_streamer){&reader, &writer}) == 0);
     *writer.zs->payload_mut = 0xFF;
-    edge_in found;
-    IS(edge_find((edge_in){reply, writer.zs->payload + 1}, "tasks", &found));
+    edge_in value;
+    IS(edge_find((edge_in){reply, writer.zs->payload + 1}, "tasks", &value));
     return locked;
 }

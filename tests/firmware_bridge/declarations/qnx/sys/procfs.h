@@ -5,7 +5,7 @@
 
 typedef struct {
     pid_t pid;
-    int tid; /* pthread_t, which is an int there */
+    int tid; /* pthread_t, which is an int on QNX */
     uint32_t stksize;
     uint8_t priority, real_priority, policy, state;
     uint64_t sutime;

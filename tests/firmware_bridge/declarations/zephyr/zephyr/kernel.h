@@ -1,4 +1,5 @@
-/* What the agent's port uses, as the public headers of Zephyr 4 declare it. The others beside this one only include it. */
+/* The declarations that the agent's port uses, following Zephyr 4's public headers. The other stub headers just include
+ * this. */
 #ifndef ZEPHYR_H
 #define ZEPHYR_H
 
@@ -69,7 +70,7 @@ struct sys_heap { int unused; };
 struct k_heap { struct sys_heap heap; };
 struct sys_memory_stats { size_t free_bytes, allocated_bytes, max_allocated_bytes; };
 int sys_heap_runtime_stats_get(struct sys_heap *heap, struct sys_memory_stats *stats);
-struct k_mem_slab; /* what is in it differs between versions */
+struct k_mem_slab; /* the fields differ between versions */
 int k_mem_slab_runtime_stats_get(struct k_mem_slab *slab, struct sys_memory_stats *stats);
 uint32_t k_mem_slab_num_free_get(struct k_mem_slab *slab);
 uint32_t k_mem_slab_num_used_get(struct k_mem_slab *slab);
@@ -83,7 +84,7 @@ int sys_csrand_get(void *dst, size_t len);
 void sys_reboot(int type);
 bool boot_is_img_confirmed(void);
 
-/* SMP's server */
+/* SMP server */
 enum { MGMT_ERR_EOK = 0, MGMT_ERR_EINVAL = 3, MGMT_ERR_EACCESSDENIED = 11 };
 enum { MGMT_GROUP_ID_OS, MGMT_GROUP_ID_IMAGE, MGMT_GROUP_ID_SETTINGS = 3, MGMT_GROUP_ID_FS = 8, MGMT_GROUP_ID_SHELL, ZEPHYR_MGMT_GRP_BASIC = 63 };
 enum { MGMT_EVT_OP_CMD_RECV = 1 << 16 | 1 };
