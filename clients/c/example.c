@@ -2,10 +2,10 @@
 #include <edge_gateway.h>
 #include <stdio.h>
 
-int main(int count, char **words) {
+int main(int argc, char **argv) {
   eg_client *client;
   char *error, *answer;
-  if (count != 2 || eg_open(words[1], &client, &error) != EG_OK) return 2;
+  if (argc != 2 || eg_open(argv[1], &client, &error) != EG_OK) return 2;
   if (eg_write(client, "recipes/7", (const uint8_t *)"speed=42", 8, NULL, &error) != EG_OK) {
     puts(error);
     return 1;

@@ -1,4 +1,4 @@
-//! What `eg_call` does.
+//! Executes the calls of `eg_call`.
 use std::collections::HashMap;
 use std::io::SeekFrom;
 use std::sync::{Arc, Mutex};
@@ -9,39 +9,39 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
 use crate::Failure;
-use crate::answers::{entry, hex, listing, reading};
-use crate::words::{Call, ListWords, object_of, tag_value_of, time_of};
+use crate::arguments::{Call, ListArgs, object_of, tag_value_of, time_of};
+use crate::results::{entry, hex, listing, reading};
 
-/// By number; one call at a time waits for each.
-struct Opened<T>(Mutex<HashMap<u64, Arc<tokio::sync::Mutex<T>>>>);
+/// Open watches or subscriptions, by id. Only one call at a time can wait on each.
+struct Registry<T>(Mutex<HashMap<u64, Arc<tokio::sync::Mutex<T>>>>);
 
-impl<T> Opened<T> {
+impl<T> Registry<T> {
     fn new() -> Self {
         Self(Mutex::default())
     }
 
-    fn add(&self, one: T) -> u64 {
+    fn add(&self, stream: T) -> u64 {
         let mut all = self.0.lock().unwrap();
-        let number = all.keys().max().map_or(1, |last| last + 1);
-        all.insert(number, Arc::new(tokio::sync::Mutex::new(one)));
-        number
+        let id = all.keys().max().map_or(1, |last| last + 1);
+        all.insert(id, Arc::new(tokio::sync::Mutex::new(stream)));
+        id
     }
 
-    fn get(&self, number: u64) -> Result<Arc<tokio::sync::Mutex<T>>, Failure> {
-        let found = self.0.lock().unwrap().get(&number).cloned();
-        found.ok_or_else(|| Failure::Words(format!("found {number}, which is not open")))
+    fn get(&self, id: u64) -> Result<Arc<tokio::sync::Mutex<T>>, Failure> {
+        let stream = self.0.lock().unwrap().get(&id).cloned();
+        stream.ok_or_else(|| Failure::Invalid(format!("found {id}, which is not open")))
     }
 
-    fn remove(&self, number: u64) -> bool {
-        self.0.lock().unwrap().remove(&number).is_some()
+    fn remove(&self, id: u64) -> bool {
+        self.0.lock().unwrap().remove(&id).is_some()
     }
 }
 
-/// A client with what its calls opened.
+/// A client with its open watches, subscriptions and leases.
 pub struct Session {
     pub client: Client,
-    watches: Opened<Watch>,
-    subscriptions: Opened<Subscription>,
+    watches: Registry<Watch>,
+    subscriptions: Registry<Subscription>,
     leases: Mutex<HashMap<i64, Lease>>,
 }
 
@@ -53,22 +53,26 @@ fn not_open(lease: i64) -> String {
     format!("lease: found {lease}, which is not open")
 }
 
-fn seconds(number: f64) -> Result<Duration, Failure> {
-    Duration::try_from_secs_f64(number).map_err(|wrong| Failure::Words(format!("found {number} s: {wrong}")))
+fn seconds(value: f64) -> Result<Duration, Failure> {
+    Duration::try_from_secs_f64(value).map_err(|error| Failure::Invalid(format!("found {value} s: {error}")))
 }
 
 impl Session {
     pub fn new(client: Client) -> Self {
-        Self { client, watches: Opened::new(), subscriptions: Opened::new(), leases: Mutex::default() }
+        Self { client, watches: Registry::new(), subscriptions: Registry::new(), leases: Mutex::default() }
     }
 
     fn reader(&self, may_be_old: bool) -> Client {
         if may_be_old { self.client.may_be_old() } else { self.client.clone() }
     }
 
-    async fn list(&self, words: ListWords) -> Result<Listing, Error> {
-        let reader = self.reader(words.may_be_old);
-        if words.keys_only { reader.list_all_keys(&words.prefix).await } else { reader.list_all(&words.prefix).await }
+    async fn list(&self, arguments: ListArgs) -> Result<Listing, Error> {
+        let reader = self.reader(arguments.may_be_old);
+        if arguments.keys_only {
+            reader.list_all_keys(&arguments.prefix).await
+        } else {
+            reader.list_all(&arguments.prefix).await
+        }
     }
 
     pub async fn execute(&self, call: Call) -> Result<Value, Failure> {
@@ -76,25 +80,25 @@ impl Session {
         Ok(match call {
             Call::Read { key, may_be_old } => entry(&self.reader(may_be_old).read(&key).await?),
             Call::ReadMany { keys, may_be_old } => {
-                let found = self.reader(may_be_old).read_many(&slices(&keys)).await?;
-                found.iter().map(|one| one.as_ref().map_or(Value::Null, entry)).collect()
+                let entries = self.reader(may_be_old).read_many(&slices(&keys)).await?;
+                entries.iter().map(|item| item.as_ref().map_or(Value::Null, entry)).collect()
             }
-            Call::List(words) => self.list(words).await?.entries.iter().map(entry).collect(),
-            Call::ListAll(words) => listing(self.list(words).await?),
-            Call::Query(words) => client.query(words.query()?).all().await?.iter().map(entry).collect(),
-            Call::QueryAll(words) => listing(client.query_all(words.query()?).await?),
+            Call::List(arguments) => self.list(arguments).await?.entries.iter().map(entry).collect(),
+            Call::ListAll(arguments) => listing(self.list(arguments).await?),
+            Call::Query(arguments) => client.query(arguments.query()?).all().await?.iter().map(entry).collect(),
+            Call::QueryAll(arguments) => listing(client.query_all(arguments.query()?).await?),
             Call::Write(write) => client.write(write.write()?).await?.into(),
             Call::WriteMany { writes } => {
-                let writes = writes.into_iter().map(|one| one.write()).collect::<Result<_, _>>()?;
+                let writes = writes.into_iter().map(|write| write.write()).collect::<Result<_, _>>()?;
                 client.write_many(writes).await?.into()
             }
             Call::Delete { key, if_revision: Some(revision) } => client.delete_if(&key, revision).await?.into(),
             Call::Delete { key, if_revision: None } => client.delete(&key).await?.into(),
             Call::DeleteMany { keys } => client.delete_many(&slices(&keys)).await?.into(),
             Call::Transact { conditions, then, otherwise } => {
-                let conditions = conditions.into_iter().map(|one| one.condition()).collect::<Result<_, _>>()?;
-                let then = then.into_iter().map(|one| one.operation()).collect::<Result<_, _>>()?;
-                let otherwise = otherwise.into_iter().map(|one| one.operation()).collect::<Result<_, _>>()?;
+                let conditions = conditions.into_iter().map(|item| item.condition()).collect::<Result<_, _>>()?;
+                let then = then.into_iter().map(|item| item.operation()).collect::<Result<_, _>>()?;
+                let otherwise = otherwise.into_iter().map(|item| item.operation()).collect::<Result<_, _>>()?;
                 client.transact(conditions, then, otherwise).await?.into()
             }
             Call::Watch { prefix, from_revision: Some(revision) } => {
@@ -124,12 +128,12 @@ impl Session {
                 id.into()
             }
             Call::CheckLease { lease } => {
-                self.leases.lock().unwrap().get(&lease).ok_or_else(|| Failure::Words(not_open(lease)))?.check()?;
+                self.leases.lock().unwrap().get(&lease).ok_or_else(|| Failure::Invalid(not_open(lease)))?.check()?;
                 true.into()
             }
             Call::EndLease { lease } => {
-                let found = self.leases.lock().unwrap().remove(&lease);
-                found.ok_or_else(|| Failure::Words(not_open(lease)))?.end().await?;
+                let removed = self.leases.lock().unwrap().remove(&lease);
+                removed.ok_or_else(|| Failure::Invalid(not_open(lease)))?.end().await?;
                 Value::Null
             }
             Call::Upload { key, path, labels, content_type, if_revision } => {
@@ -145,13 +149,13 @@ impl Session {
             }
             Call::Versions { key } => client.versions(&key).await?.iter().map(entry).collect(),
             Call::Tags { r#match } => {
-                let tag = |one: &edge_gateway::Tag| {
+                let tag_to_json = |tag: &edge_gateway::Tag| {
                     json!({
-                        "name": one.name, "unit": one.unit, "description": one.description, "type": one.kind,
-                        "is_writable": one.is_writable,
+                        "name": tag.name, "unit": tag.unit, "description": tag.description, "type": tag.kind,
+                        "is_writable": tag.is_writable,
                     })
                 };
-                client.tags(&slices(&r#match)).all().await?.iter().map(tag).collect()
+                client.tags(&slices(&r#match)).all().await?.iter().map(tag_to_json).collect()
             }
             Call::ReadTags { tags } => {
                 client.read_tags(&slices(&tags)).await?.iter().map(reading).collect::<Result<_, _>>()?
@@ -160,11 +164,11 @@ impl Session {
                 let every = every_s.map(seconds).transpose()?.map(|span| (span, aggregate.unwrap_or("mean".into())));
                 let end = end.as_deref().map(time_of).transpose()?;
                 let mut readings = client.history(History { tags, begin: time_of(&begin)?, end, every }).await?;
-                let mut found = Vec::new();
-                while let Some(one) = readings.next().await? {
-                    found.push(reading(&one)?);
+                let mut items = Vec::new();
+                while let Some(item) = readings.next().await? {
+                    items.push(reading(&item)?);
                 }
-                found.into()
+                items.into()
             }
             Call::Command { tag, value } => {
                 let result = client.command(&tag, tag_value_of(value)).await?;

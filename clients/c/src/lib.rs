@@ -1,8 +1,8 @@
-//! The functions of edge_gateway.h, which says what each does.
-mod answers;
+//! Implements the functions that edge_gateway.h declares and documents.
+mod arguments;
 mod calls;
 mod numbers;
-mod words;
+mod results;
 
 use std::ffi::{CStr, CString, c_char};
 use std::ptr::{null_mut, slice_from_raw_parts_mut};
@@ -16,25 +16,27 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::calls::Session;
 
-/// What `eg_client` is.
-pub struct Open {
-    session: Arc<Session>, // ends before what runs it
+/// The type behind `eg_client`.
+pub struct Handle {
+    session: Arc<Session>, // must be dropped before the runtime
     runtime: Runtime,
 }
 
-impl Open {
-    /// Done by the runtime's threads: those of the caller may have small stacks.
+impl Handle {
+    /// Runs `work` on the runtime's threads and waits for it. The caller's thread may have a small stack.
     fn wait<T, Work>(&self, work: impl FnOnce(Arc<Session>) -> Work) -> Result<T, Failure>
     where
         T: Send + 'static,
         Work: Future<Output = Result<T, Failure>> + Send + 'static,
     {
         let task = self.runtime.spawn(work(self.session.clone()));
-        self.runtime.block_on(task).unwrap_or_else(|error| Err(Failure::Words(format!("the call ended: {error}"))))
+        self.runtime
+            .block_on(task)
+            .unwrap_or_else(|error| Err(Failure::Invalid(format!("the call was aborted: {error}"))))
     }
 }
 
-/// For the library's threads: SIGPIPE from a write to a closed connection would end the calling program.
+/// Blocks SIGPIPE in a library thread. Otherwise a write to a closed connection would terminate the calling program.
 fn block_sigpipe() {
     #[cfg(unix)]
     // SAFETY: the set is initialised before it is used, and only this thread's mask changes
@@ -48,7 +50,7 @@ fn block_sigpipe() {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct OpenWords {
+struct OpenOptions {
     addresses: Vec<String>,
     #[serde(default)]
     application: String,
@@ -58,9 +60,9 @@ struct OpenWords {
     timeout_s: Option<f64>,
 }
 
-/// Why a call was not made, or failed.
+/// The reason why a call was rejected or failed.
 pub(crate) enum Failure {
-    Words(String),
+    Invalid(String),
     Field { field: String, found: String, expected: String },
     Call(Error),
 }
@@ -73,15 +75,15 @@ impl From<Error> for Failure {
 
 impl From<serde_json::Error> for Failure {
     fn from(error: serde_json::Error) -> Self {
-        Self::Words(error.to_string())
+        Self::Invalid(error.to_string())
     }
 }
 
 impl Failure {
-    /// As `eg_status`, with the text for `error`.
-    fn told(self) -> (i32, String) {
+    /// Returns the `eg_status`, and the JSON for `error`.
+    fn into_status_and_json(self) -> (i32, String) {
         let error = match self {
-            Self::Words(text) => {
+            Self::Invalid(text) => {
                 return (1, json!({"text": text, "field": "", "found": "", "expected": ""}).to_string());
             }
             Self::Field { field, found, expected } => {
@@ -108,88 +110,88 @@ impl Failure {
 }
 
 /// # Safety
-/// `text` is NULL, or ends with a zero byte.
+/// `text` must be NULL or NUL-terminated.
 unsafe fn text_of<'a>(text: *const c_char, name: &str) -> Result<&'a str, Failure> {
     if text.is_null() {
-        return Err(Failure::Words(format!("{name}: found NULL, expected a text")));
+        return Err(Failure::Invalid(format!("{name}: found NULL, expected a string")));
     }
-    // SAFETY: as the caller says
+    // SAFETY: guaranteed by the caller
     unsafe { CStr::from_ptr(text) }
         .to_str()
-        .map_err(|_| Failure::Words(format!("{name}: found a text that is not UTF-8")))
+        .map_err(|_| Failure::Invalid(format!("{name}: found a string that is not UTF-8")))
 }
 
 /// # Safety
-/// `place` is NULL, or can be written to.
-unsafe fn set<T>(place: *mut T, value: T) {
-    if !place.is_null() {
-        // SAFETY: as the caller says
-        unsafe { place.write(value) }
+/// `target` must be NULL or valid for writes.
+unsafe fn set<T>(target: *mut T, value: T) {
+    if !target.is_null() {
+        // SAFETY: guaranteed by the caller
+        unsafe { target.write(value) }
     }
 }
 
-fn owned(text: String) -> *mut c_char {
-    CString::new(text.replace('\0', "\\u0000")).map_or(null_mut(), CString::into_raw) // JSON has no zero byte
+fn into_c_string(text: String) -> *mut c_char {
+    CString::new(text.replace('\0', "\\u0000")).map_or(null_mut(), CString::into_raw) // JSON contains no NUL bytes
 }
 
 /// # Safety
-/// `error` is NULL, or can be written to.
-unsafe fn end(result: Result<(), Failure>, error: *mut *mut c_char) -> i32 {
+/// `error` must be NULL or valid for writes.
+unsafe fn finish(result: Result<(), Failure>, error: *mut *mut c_char) -> i32 {
     let (status, text) = match result {
         Ok(()) => (0, null_mut()),
         Err(failure) => {
-            let (status, text) = failure.told();
-            (status, if error.is_null() { null_mut() } else { owned(text) })
+            let (status, text) = failure.into_status_and_json();
+            (status, if error.is_null() { null_mut() } else { into_c_string(text) })
         }
     };
-    // SAFETY: as the caller says
+    // SAFETY: guaranteed by the caller
     unsafe { set(error, text) };
     status
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn eg_open(options: *const c_char, client: *mut *mut Open, error: *mut *mut c_char) -> i32 {
+pub unsafe extern "C" fn eg_open(options: *const c_char, client: *mut *mut Handle, error: *mut *mut c_char) -> i32 {
     let open = || {
-        // SAFETY: as edge_gateway.h says
-        let words: OpenWords = serde_json::from_str(unsafe { text_of(options, "options") }?)?;
-        let timeout = Duration::try_from_secs_f64(words.timeout_s.unwrap_or(30.0));
+        // SAFETY: the caller follows edge_gateway.h
+        let parsed: OpenOptions = serde_json::from_str(unsafe { text_of(options, "options") }?)?;
+        let timeout = Duration::try_from_secs_f64(parsed.timeout_s.unwrap_or(30.0));
         let options = Options {
-            application: words.application,
-            secret: words.secret,
-            authority: words.authority.map(Into::into),
-            timeout: timeout.map_err(|wrong| Failure::Words(format!("timeout_s: {wrong}")))?,
+            application: parsed.application,
+            secret: parsed.secret,
+            authority: parsed.authority.map(Into::into),
+            timeout: timeout.map_err(|error| Failure::Invalid(format!("timeout_s: {error}")))?,
         };
         let runtime =
             Builder::new_multi_thread().enable_all().on_thread_start(block_sigpipe).build().map_err(Error::from)?;
-        let inside = runtime.enter();
-        let session = Arc::new(Session::new(Client::new(words.addresses, options)?));
-        drop(inside);
-        let open = Box::into_raw(Box::new(Open { runtime, session }));
-        // SAFETY: as edge_gateway.h says
-        unsafe { set(client, open) };
+        let guard = runtime.enter();
+        let session = Arc::new(Session::new(Client::new(parsed.addresses, options)?));
+        drop(guard);
+        let handle = Box::into_raw(Box::new(Handle { runtime, session }));
+        // SAFETY: the caller follows edge_gateway.h
+        unsafe { set(client, handle) };
         Ok(())
     };
-    // SAFETY: as edge_gateway.h says
-    unsafe { end(open(), error) }
+    // SAFETY: the caller follows edge_gateway.h
+    unsafe { finish(open(), error) }
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn eg_close(client: *mut Open) {
+pub unsafe extern "C" fn eg_close(client: *mut Handle) {
     if !client.is_null() {
-        // SAFETY: eg_open made it
+        // SAFETY: eg_open allocated it
         drop(unsafe { Box::from_raw(client) });
     }
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn eg_read(
-    client: *const Open,
+    client: *const Handle,
     key: *const c_char,
     value: *mut *mut u8,
     size: *mut usize,
@@ -197,31 +199,31 @@ pub unsafe extern "C" fn eg_read(
     error: *mut *mut c_char,
 ) -> i32 {
     let read = || {
-        // SAFETY: as edge_gateway.h says
-        let (open, key) = unsafe { (&*client, text_of(key, "key")?.to_owned()) };
+        // SAFETY: the caller follows edge_gateway.h
+        let (handle, key) = unsafe { (&*client, text_of(key, "key")?.to_owned()) };
         let name = key.clone();
-        let entry = open.wait(|session| async move { Ok(session.client.read(&name).await?) })?;
-        let Some(found) = entry.value else {
-            return Err(Failure::Words(format!("{key} is an object: download it")));
+        let entry = handle.wait(|session| async move { Ok(session.client.read(&name).await?) })?;
+        let Some(data) = entry.value else {
+            return Err(Failure::Invalid(format!("{key} is an object: download it")));
         };
-        let found = Box::into_raw(found.into_boxed_slice());
-        // SAFETY: as edge_gateway.h says
+        let data = Box::into_raw(data.into_boxed_slice());
+        // SAFETY: the caller follows edge_gateway.h
         unsafe {
-            set(value, found.cast());
-            set(size, found.len());
+            set(value, data.cast());
+            set(size, data.len());
             set(revision, entry.revision);
         }
         Ok(())
     };
-    // SAFETY: as edge_gateway.h says
-    unsafe { end(read(), error) }
+    // SAFETY: the caller follows edge_gateway.h
+    unsafe { finish(read(), error) }
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn eg_write(
-    client: *const Open,
+    client: *const Handle,
     key: *const c_char,
     value: *const u8,
     size: usize,
@@ -229,62 +231,62 @@ pub unsafe extern "C" fn eg_write(
     error: *mut *mut c_char,
 ) -> i32 {
     let write = || {
-        // SAFETY: as edge_gateway.h says
-        let (open, key) = unsafe { (&*client, text_of(key, "key")?) };
-        // SAFETY: as edge_gateway.h says
+        // SAFETY: the caller follows edge_gateway.h
+        let (handle, key) = unsafe { (&*client, text_of(key, "key")?) };
+        // SAFETY: the caller follows edge_gateway.h
         let value = if size == 0 { &[] } else { unsafe { std::slice::from_raw_parts(value, size) } };
         let write = Write::new(key, value);
-        let written = open.wait(|session| async move { Ok(session.client.write(write).await?) })?;
-        // SAFETY: as edge_gateway.h says
+        let written = handle.wait(|session| async move { Ok(session.client.write(write).await?) })?;
+        // SAFETY: the caller follows edge_gateway.h
         unsafe { set(revision, written) };
         Ok(())
     };
-    // SAFETY: as edge_gateway.h says
-    unsafe { end(write(), error) }
+    // SAFETY: the caller follows edge_gateway.h
+    unsafe { finish(write(), error) }
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn eg_call(
-    client: *const Open,
+    client: *const Handle,
     name: *const c_char,
     arguments: *const c_char,
     answer: *mut *mut c_char,
     error: *mut *mut c_char,
 ) -> i32 {
     let call = || {
-        // SAFETY: as edge_gateway.h says
-        let (open, name, arguments) = unsafe { (&*client, text_of(name, "name")?, text_of(arguments, "arguments")?) };
+        // SAFETY: the caller follows edge_gateway.h
+        let (handle, name, arguments) = unsafe { (&*client, text_of(name, "name")?, text_of(arguments, "arguments")?) };
         let arguments = numbers::parse(arguments)?;
         let call = serde_json::from_value(json!({"name": name, "arguments": arguments}))?;
-        let found = open.wait(|session| async move { session.execute(call).await })?.to_string();
+        let json = handle.wait(|session| async move { session.execute(call).await })?.to_string();
         if !answer.is_null() {
-            // SAFETY: as edge_gateway.h says
-            unsafe { set(answer, owned(found)) };
+            // SAFETY: the caller follows edge_gateway.h
+            unsafe { set(answer, into_c_string(json)) };
         }
         Ok(())
     };
-    // SAFETY: as edge_gateway.h says
-    unsafe { end(call(), error) }
+    // SAFETY: the caller follows edge_gateway.h
+    unsafe { finish(call(), error) }
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn eg_free(text: *mut c_char) {
     if !text.is_null() {
-        // SAFETY: `owned` made it
+        // SAFETY: `into_c_string` allocated it
         drop(unsafe { CString::from_raw(text) });
     }
 }
 
 /// # Safety
-/// As edge_gateway.h says.
+/// The caller must follow the rules in edge_gateway.h.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn eg_free_value(value: *mut u8, size: usize) {
     if !value.is_null() {
-        // SAFETY: eg_read made it
+        // SAFETY: eg_read allocated it
         drop(unsafe { Box::from_raw(slice_from_raw_parts_mut(value, size)) });
     }
 }

@@ -10,7 +10,7 @@ pub fn out_of_range(field: String, found: impl Display, highest: impl Display) -
     Failure::Field { field, found: format!("{found:.40}"), expected }
 }
 
-/// Refuses integers beyond 64 bits, which serde_json would silently turn into the nearest double.
+/// Parses JSON, rejecting integers beyond 64 bits, which serde_json would silently round to the nearest double.
 pub fn parse(text: &str) -> Result<Value, Failure> {
     let value = serde_json::from_str(text)?;
     let mut is_quoted = false;

@@ -5,147 +5,150 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use crate::errors::{Error, Kind, Result};
-use crate::gateways::{CONNECT, Gateways, Line};
+use crate::gateways::{CONNECT_TIMEOUT, Connection, Gateways};
 
-const SILENCES_MAX: u32 = 3; // times that the wait for a response is doubled
+const DOUBLINGS_MAX: u32 = 3; // how often the response timeout can be doubled
 const GRACE: Duration = Duration::from_secs(1); // for the last response, without which a write's outcome is unknown
-const KEEPALIVE: Duration = Duration::from_secs(20); // keep-alives have ended a frozen connection by then
+const KEEPALIVE: Duration = Duration::from_secs(20); // keep-alives close a frozen connection within this time
 
-/// Tries one gateway after another until a call is answered or times out.
+/// Tries one gateway after another until a call gets a response or times out.
 pub(crate) struct Attempts {
-    site: Arc<Gateways>,
-    within: Duration,
-    work: Duration,
+    gateways: Arc<Gateways>,
+    time_limit: Duration,
+    processing_time: Duration,
     is_change: bool, // whether the caller must know that the request may have been applied
-    pub may_have_happened: bool,
-    end: Instant,
+    pub may_have_been_applied: bool,
+    deadline: Instant,
     failures: u32,
-    silences: u32,
-    wait_ends: Option<Instant>,
+    doublings: u32,
+    wait_deadline: Option<Instant>,
     has_new_token: bool,
-    at: usize,
+    gateway_index: usize,
     token: String,
 }
 
 impl Attempts {
-    pub fn new(site: &Arc<Gateways>, within: Duration, is_change: bool) -> Self {
+    pub fn new(gateways: &Arc<Gateways>, time_limit: Duration, is_change: bool) -> Self {
         Self {
-            site: site.clone(),
-            within,
-            work: Duration::ZERO,
+            gateways: gateways.clone(),
+            time_limit,
+            processing_time: Duration::ZERO,
             is_change,
-            may_have_happened: false,
-            end: Instant::now() + within,
+            may_have_been_applied: false,
+            deadline: Instant::now() + time_limit,
             failures: 0,
-            silences: 0,
-            wait_ends: None,
+            doublings: 0,
+            wait_deadline: None,
             has_new_token: false,
-            at: 0,
+            gateway_index: 0,
             token: String::new(),
         }
     }
 
-    /// Counts the timeout from `began`, and adds the time that a healthy gateway needs for its `work`.
-    pub fn since(self, began: Instant, work: Duration) -> Self {
-        Self { end: began + self.within + work, work, ..self }
+    /// Counts the timeout from `started`, and adds the `processing_time` that a healthy gateway needs.
+    pub fn since(self, started: Instant, processing_time: Duration) -> Self {
+        Self { deadline: started + self.time_limit + processing_time, processing_time, ..self }
     }
 
-    /// Restarts the timeout, because a stream made progress. A healthy stream may now be quiet for `idle`.
+    /// Restarts the timeout after a stream has made progress. A healthy stream may now send nothing for `idle`.
     pub fn restart(&mut self, idle: Duration) {
-        self.end = Instant::now() + self.within + idle;
+        self.deadline = Instant::now() + self.time_limit + idle;
         self.failures = 0;
         self.has_new_token = false;
     }
 
-    /// The longest that an attempt may still take.
-    pub fn left(&self) -> Duration {
-        let (now, grace) = (Instant::now(), self.within.min(GRACE));
-        self.end.saturating_duration_since(now).max(grace).min((self.end + grace).saturating_duration_since(now))
+    /// Returns the maximum time that an attempt may still take.
+    pub fn remaining(&self) -> Duration {
+        let (now, grace) = (Instant::now(), self.time_limit.min(GRACE));
+        self.deadline
+            .saturating_duration_since(now)
+            .max(grace)
+            .min((self.deadline + grace).saturating_duration_since(now))
     }
 
-    /// Shortens a wait to what is left, and leaves time for another gateway.
-    pub fn limited(&self, wait: Duration) -> Duration {
-        if self.site.count() > 1 { wait.min(self.within / 2) } else { wait }.min(self.left())
+    /// Limits a wait to the remaining time, leaving time to try another gateway.
+    pub fn limit_wait(&self, wait: Duration) -> Duration {
+        if self.gateways.count() > 1 { wait.min(self.time_limit / 2) } else { wait }.min(self.remaining())
     }
 
-    /// Starts the wait for a response. It doubles after each silence, because the line may be slow.
-    pub fn patience(&mut self, first: Duration) -> Duration {
-        self.expect((self.limited(first * (1 << self.silences)) + self.work).min(self.left()))
+    /// Starts the wait for a response. It doubles after each timeout, because the network link may be slow.
+    pub fn start_response_wait(&mut self, first: Duration) -> Duration {
+        self.start_wait((self.limit_wait(first * (1 << self.doublings)) + self.processing_time).min(self.remaining()))
     }
 
-    /// Starts the wait for a chunk, whose progress gRPC does not show. If keep-alives would detect a frozen gateway
+    /// Starts the wait for a chunk, whose progress gRPC does not report. If keep-alives would detect a frozen gateway
     /// sooner, each attempt gets the whole timeout, unless the gateways keep failing.
-    pub fn transfer(&mut self) -> Duration {
-        let is_whole = self.within >= KEEPALIVE && self.failures as usize <= self.site.count();
-        self.expect(if is_whole { self.within } else { self.left() })
+    pub fn start_chunk_wait(&mut self) -> Duration {
+        let gets_full_timeout = self.time_limit >= KEEPALIVE && self.failures as usize <= self.gateways.count();
+        self.start_wait(if gets_full_timeout { self.time_limit } else { self.remaining() })
     }
 
-    /// Whether keep-alives would detect a frozen gateway too late to try another.
+    /// Returns whether keep-alives would detect a frozen gateway too late to try another.
     pub fn needs_probe(&self) -> bool {
-        self.site.count() > 1 && self.within < KEEPALIVE
+        self.gateways.count() > 1 && self.time_limit < KEEPALIVE
     }
 
     /// Starts a wait of this length.
-    pub fn expect(&mut self, wait: Duration) -> Duration {
-        self.wait_ends = Some(Instant::now() + wait.mul_f64(0.99)); // gRPC rounds its own deadline down
+    pub fn start_wait(&mut self, wait: Duration) -> Duration {
+        self.wait_deadline = Some(Instant::now() + wait.mul_f64(0.99)); // gRPC rounds its own deadline down
         wait
     }
 
-    /// Whether the current wait has run out.
-    pub fn is_silent(&self) -> bool {
-        self.wait_ends.is_some_and(|end| Instant::now() >= end)
+    /// Returns whether the current wait has expired.
+    pub fn has_wait_expired(&self) -> bool {
+        self.wait_deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
-    /// Connects and logs in. Fails on a timeout or a refusal.
-    pub async fn begin(&mut self) -> Result<Line> {
-        self.wait_ends = None;
+    /// Connects and logs in. Fails on a timeout, or if the login is rejected.
+    pub async fn begin(&mut self) -> Result<Connection> {
+        self.wait_deadline = None;
         loop {
-            self.at = self.site.current();
+            self.gateway_index = self.gateways.current();
             match self.connect().await {
-                Ok(_) if self.left().is_zero() => return Err(self.timed_out("it was ready too late")),
-                Ok(line) => return Ok(line),
+                Ok(_) if self.remaining().is_zero() => return Err(self.timed_out("it became ready after the timeout")),
+                Ok(connection) => return Ok(connection),
                 Err(error) => self.failed(error, false).await?,
             }
         }
     }
 
-    async fn connect(&mut self) -> Result<Line> {
-        let gateway = self.site.get(self.at);
-        let channel = gateway.connect(self.limited(CONNECT)).await?;
-        self.token = self.site.tokens.get(gateway, &channel, self.limited(CONNECT)).await?;
-        Ok(Line::new(gateway, channel, self.token.clone()))
+    async fn connect(&mut self) -> Result<Connection> {
+        let gateway = self.gateways.get(self.gateway_index);
+        let channel = gateway.connect(self.limit_wait(CONNECT_TIMEOUT)).await?;
+        self.token = self.gateways.tokens.get(gateway, &channel, self.limit_wait(CONNECT_TIMEOUT)).await?;
+        Ok(Connection::new(gateway, channel, self.token.clone()))
     }
 
-    /// Returns when the next attempt is due, or the error if there will be none.
+    /// Records a failed attempt and waits until the retry is due. Returns an error if there will be no retry.
     pub async fn failed(&mut self, error: Error, was_sent: bool) -> Result<()> {
         if error.is_not_authenticated && was_sent && !self.has_new_token {
             self.has_new_token = true;
-            self.site.tokens.forget(&self.token);
+            self.gateways.tokens.discard(&self.token);
             return Ok(());
         }
-        if !error.is_passing() {
+        if !error.is_transient() {
             return Err(error);
         }
-        if self.is_silent() {
-            self.silences = SILENCES_MAX.min(self.silences + 1);
+        if self.has_wait_expired() {
+            self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
-        self.may_have_happened |= was_sent && error.kind == Kind::Unknown;
-        self.site.leave(self.at);
-        if Instant::now() >= self.end {
+        self.may_have_been_applied |= was_sent && error.kind == Kind::Unknown;
+        self.gateways.mark_failed(self.gateway_index);
+        if Instant::now() >= self.deadline {
             return Err(self.timed_out(&error.text));
         }
         self.failures += 1;
-        if self.failures as usize % self.site.count() == 0 {
-            let pause = Duration::from_millis(50) * self.failures; // all of them, in a row
-            let left = self.end.saturating_duration_since(Instant::now());
-            sleep(pause.min(Duration::from_secs(1)).min(left)).await;
+        if self.failures as usize % self.gateways.count() == 0 {
+            let pause = Duration::from_millis(50) * self.failures; // every gateway has failed in turn
+            let remaining = self.deadline.saturating_duration_since(Instant::now());
+            sleep(pause.min(Duration::from_secs(1)).min(remaining)).await;
         }
         Ok(())
     }
 
     fn timed_out(&self, reason: &str) -> Error {
-        let kind = if self.is_change && self.may_have_happened { Kind::Unknown } else { Kind::Unavailable };
-        let address = &self.site.get(self.at).address;
-        Error::new(kind, format!("no gateway answered within {:?}; the last one, {address}: {reason}", self.within))
+        let kind = if self.is_change && self.may_have_been_applied { Kind::Unknown } else { Kind::Unavailable };
+        let address = &self.gateways.get(self.gateway_index).address;
+        Error::new(kind, format!("no gateway answered within {:?}; last error ({address}): {reason}", self.time_limit))
     }
 }

@@ -18,17 +18,17 @@ use crate::schema::{self, Freshness, KeyRange, key_range};
 use crate::tags::{CommandResult, History, Reading, Tag, Value};
 use crate::watches::Watch;
 
-/// Of a client.
+/// The options of a [`Client`].
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// As `gateway app add` printed them.
+    /// The application's id. `gateway app add` prints it together with the secret.
     pub application: String,
     pub secret: String,
-    /// The file authority.pem of the site, by which the gateways are known. Without it, those on this machine are asked
-    /// without TLS, others with the authorities that the machine knows.
+    /// The path of the site's CA certificate, authority.pem, which is used to verify the gateways. Without it, the
+    /// client connects to gateways on this machine without TLS, and verifies others with the system's CA certificates.
     pub authority: Option<PathBuf>,
-    /// For each call, including connecting, logging in and retries: 30 s. For lists, streams, uploads and downloads, it
-    /// is the longest time without progress.
+    /// The timeout of each call, including connecting, logging in and retries (default: 30 s). For lists, streams,
+    /// uploads and downloads, it is the maximum time without progress.
     pub timeout: Duration,
 }
 
@@ -39,22 +39,24 @@ impl Default for Options {
     }
 }
 
-/// What to look for.
+/// A search for entries by key prefix and labels.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
-    /// How keys begin.
+    /// The prefix that keys must have.
     pub prefix: String,
-    /// None: all entries.
+    /// The condition that entries must meet. None matches all entries.
     pub filter: Option<Filter>,
-    /// Labels; one with `-` before it sorts the highest first.
+    /// The labels to sort by. A leading `-` sorts in descending order.
     pub sort: Vec<String>,
-    /// That of a write which must be in the answer.
+    /// The revision of a write that the results must include.
     pub min_revision: Option<i64>,
     pub page_size: Option<i32>,
 }
 
-/// It asks the first of its gateways that answers. Reads and writes are repeated, elsewhere too, until somebody answers
-/// or the time is over; each write is done once. A clone shares its connections.
+/// A client for the gateways of a site. It uses the first gateway that responds.
+///
+/// Reads and writes are retried, on other gateways too, until one responds or the timeout expires. Each write is
+/// applied only once. Clones share their connections.
 #[derive(Clone)]
 pub struct Client {
     calls: Arc<Calls>,
@@ -62,13 +64,15 @@ pub struct Client {
 }
 
 impl Client {
-    /// It connects when it is asked for the first time. Addresses are such as `10.0.0.11:7410`; 7410 can be left out.
+    /// Creates a client, which connects on first use. An address is `HOST` or `HOST:PORT`, such as `10.0.0.11:7410`.
+    /// The default port is 7410.
     pub fn new<Address: Into<String>>(addresses: impl IntoIterator<Item = Address>, options: Options) -> Result<Self> {
-        let site = Gateways::new(addresses.into_iter().map(Into::into).collect(), &options)?;
-        Ok(Self { calls: Arc::new(Calls::new(site, options.timeout)), freshness: Freshness::Newest })
+        let gateways = Gateways::new(addresses.into_iter().map(Into::into).collect(), &options)?;
+        Ok(Self { calls: Arc::new(Calls::new(gateways, options.timeout)), freshness: Freshness::Newest })
     }
 
-    /// Reads that are as a rule less than 2 s old, and there without a majority of the gateways too.
+    /// Returns a client whose reads may be stale, usually by less than 2 s. They also work without a majority of
+    /// the gateways.
     pub fn may_be_old(&self) -> Self {
         Self { calls: self.calls.clone(), freshness: Freshness::MayBeOld }
     }
@@ -77,22 +81,24 @@ impl Client {
         Some(self.freshness.into())
     }
 
-    /// Fails with `NotFound` where the key is not there.
+    /// Returns the entry of a key. Fails with `NotFound` if the key does not exist.
     pub async fn read(&self, key: &str) -> Result<Entry> {
         let request = schema::ReadRequest { key: Some(key.to_owned()), freshness: self.freshness() };
         Ok(self.calls.read(request).await?.entry.unwrap_or_default().into())
     }
 
-    /// In the order of the keys; None for one that is not there.
+    /// Returns the entries in the order of the keys, with None for a key that does not exist.
     ///
-    /// Entries that exceed one response (4 MiB) are read in several requests, and can then be of several revisions.
+    /// Entries that exceed one response (4 MiB) are read in several requests, so they can come from different
+    /// revisions.
     pub async fn read_many(&self, keys: &[&str]) -> Result<Vec<Option<Entry>>> {
-        let is_there = |entry: &schema::Entry| entry.address.as_ref().is_some_and(|address| address.revision.is_some());
-        let (mut found, mut unread) = (Vec::with_capacity(keys.len()), vec![keys]);
+        let exists = |entry: &schema::Entry| entry.address.as_ref().is_some_and(|address| address.revision.is_some());
+        let (mut entries, mut unread) = (Vec::with_capacity(keys.len()), vec![keys]);
         while let Some(keys) = unread.pop() {
-            match self.calls.read(schema::ReadManyRequest { keys: texts(keys), freshness: self.freshness() }).await {
-                Ok(answer) => {
-                    found.extend(answer.entries.into_iter().map(|entry| is_there(&entry).then(|| entry.into())))
+            match self.calls.read(schema::ReadManyRequest { keys: to_strings(keys), freshness: self.freshness() }).await
+            {
+                Ok(response) => {
+                    entries.extend(response.entries.into_iter().map(|entry| exists(&entry).then(|| entry.into())))
                 }
                 Err(error) if keys.len() > 1 && error.field == "keys" && error.expected == "fewer keys in one call" => {
                     let (first, second) = keys.split_at(keys.len() / 2);
@@ -101,25 +107,25 @@ impl Client {
                 Err(error) => return Err(error),
             }
         }
-        Ok(found)
+        Ok(entries)
     }
 
-    /// All keys that begin so, in order.
+    /// Lists all entries whose key starts with `prefix`, in key order.
     pub fn list(&self, prefix: &str) -> Pages<Entry> {
         Pages::new(&self.calls, self.list_request(prefix, false))
     }
 
-    /// As `list`, with the revision after which a watch continues: `watch_from(listing.revision + 1, …)`.
+    /// Like `list`, but also returns the revision after which a watch continues: `watch_from(listing.revision + 1, …)`.
     pub async fn list_all(&self, prefix: &str) -> Result<Listing> {
         self.list(prefix).listing().await
     }
 
-    /// As `list_all`, without values.
+    /// Like `list_all`, without values.
     pub async fn list_all_keys(&self, prefix: &str) -> Result<Listing> {
         self.list_keys(prefix).listing().await
     }
 
-    /// As `list`, without values.
+    /// Like `list`, without values.
     pub fn list_keys(&self, prefix: &str) -> Pages<Entry> {
         Pages::new(&self.calls, self.list_request(prefix, true))
     }
@@ -133,7 +139,7 @@ impl Client {
         }
     }
 
-    /// Entries by their labels.
+    /// Finds entries by their labels.
     pub fn query(&self, query: Query) -> Pages<Entry> {
         let sort_key = |label: &String| schema::SortKey {
             label: Some(label.trim_start_matches('-').to_owned()),
@@ -143,7 +149,7 @@ impl Client {
             &self.calls,
             schema::QueryRequest {
                 range: Some(range_of(&query.prefix)),
-                filter: query.filter.map(|one| one.0),
+                filter: query.filter.map(|filter| filter.0),
                 sort: query.sort.iter().map(sort_key).collect(),
                 page_size: query.page_size,
                 min_revision: query.min_revision,
@@ -152,17 +158,19 @@ impl Client {
         )
     }
 
-    /// As `query`, with the revision after which a watch continues.
+    /// Like `query`, but also returns the revision after which a watch continues.
     pub async fn query_all(&self, query: Query) -> Result<Listing> {
         self.query(query).listing().await
     }
 
-    /// What changes from now on under keys that begin so. It fails with `Unavailable` after `timeout` without any gateway.
+    /// Watches for future changes of keys that start with one of the prefixes.
+    ///
+    /// Fails with `Unavailable` if no gateway responds within `timeout`.
     pub async fn watch(&self, prefixes: &[&str]) -> Result<Watch> {
         self.open_watch(prefixes, None).await
     }
 
-    /// From a revision on. It fails with `Compacted` where that is too far back.
+    /// Like `watch`, starting at `revision`. Fails with `Compacted` if that revision is no longer retained.
     pub async fn watch_from(&self, revision: i64, prefixes: &[&str]) -> Result<Watch> {
         self.open_watch(prefixes, Some(revision)).await
     }
@@ -172,7 +180,7 @@ impl Client {
         Watch::open(&self.calls, schema::WatchRequest { ranges, from_revision, keys_only: None }).await
     }
 
-    /// Returns the revision. A value above 256 KiB is `Invalid`: upload it as an object.
+    /// Writes a value and returns the revision. A value above 256 KiB fails with `Invalid`: upload it as an object.
     pub async fn write(&self, write: Write) -> Result<i64> {
         let write = write.into();
         check_write(&write, format_args!("write"))?;
@@ -180,21 +188,21 @@ impl Client {
         Ok(self.calls.change(request).await?.revision())
     }
 
-    /// All or none, at one revision.
+    /// Applies all writes atomically, at one revision, and returns that revision.
     pub async fn write_many(&self, writes: Vec<Write>) -> Result<i64> {
         let writes: Vec<_> = writes.into_iter().map(Into::into).collect();
-        for (at, write) in writes.iter().enumerate() {
-            check_write(write, format_args!("writes[{at}]"))?;
+        for (index, write) in writes.iter().enumerate() {
+            check_write(write, format_args!("writes[{index}]"))?;
         }
         Ok(self.calls.change(schema::WriteManyRequest { writes, identity: None }).await?.revision())
     }
 
-    /// Whether it was there.
+    /// Deletes a key and returns whether it existed.
     pub async fn delete(&self, key: &str) -> Result<bool> {
         self.delete_key(key, None).await
     }
 
-    /// Fails with `Changed` where the key has another revision.
+    /// Like `delete`, but fails with `Changed` if the key has a different revision.
     pub async fn delete_if(&self, key: &str, revision: i64) -> Result<bool> {
         self.delete_key(key, Some(revision)).await
     }
@@ -204,13 +212,13 @@ impl Client {
         Ok(self.calls.change(request).await?.was_there())
     }
 
-    /// All at one revision. How many were there.
+    /// Deletes the keys at one revision, and returns how many of them existed.
     pub async fn delete_many(&self, keys: &[&str]) -> Result<i64> {
-        let request = schema::DeleteManyRequest { keys: texts(keys), identity: None };
+        let request = schema::DeleteManyRequest { keys: to_strings(keys), identity: None };
         Ok(self.calls.change(request).await?.count())
     }
 
-    /// Whether all conditions held: then `then` was done, else `otherwise`.
+    /// Atomically applies `then` if all conditions hold, and `otherwise` if not. Returns whether they held.
     pub async fn transact(
         &self,
         conditions: Vec<Condition>,
@@ -228,13 +236,13 @@ impl Client {
         Ok(self.calls.change(request).await?.held())
     }
 
-    /// Keys written with it are deleted at most `life` after the program ends. [`Lease::check`] and [`Lease::lost`] report
-    /// its loss.
+    /// Acquires a lease. Keys written with it are deleted at most `life` after the program ends. [`Lease::check`] and
+    /// [`Lease::lost`] report its loss.
     pub async fn lease(&self, life: Duration) -> Result<Lease> {
         Lease::open(&self.calls, life).await
     }
 
-    /// An object of up to 16 GiB.
+    /// Uploads an object of up to 16 GiB.
     pub async fn upload(&self, object: Object, source: impl AsyncRead + Unpin) -> Result<Entry> {
         objects::upload(&self.calls, object, source).await
     }
@@ -243,46 +251,46 @@ impl Client {
         objects::upload(&self.calls, object, tokio::fs::File::open(path).await?).await
     }
 
-    /// An object or a value. Where it fails with `Damaged`, discard what was written.
+    /// Writes the content of an object or a value to `target`. If this fails with `Damaged`, discard what was written.
     pub async fn download(&self, key: &str, target: &mut (impl AsyncWrite + Unpin)) -> Result<Entry> {
         objects::download(&self.calls, key, None, target).await
     }
 
-    /// Into a file, which is there as a whole at the end.
+    /// Downloads into a file, which appears only once it is complete.
     pub async fn download_file(&self, key: &str, path: impl AsRef<Path>) -> Result<Entry> {
         objects::download_file(&self.calls, key, None, path.as_ref()).await
     }
 
-    /// As `download_file`, of an entry that `versions` gave.
+    /// Like `download_file`, for an entry that `versions` returned.
     pub async fn download_version(&self, version: &Entry, path: impl AsRef<Path>) -> Result<Entry> {
         objects::download_file(&self.calls, &version.key, Some(version.revision), path.as_ref()).await
     }
 
-    /// An object for whatever reads files, with `seek`.
+    /// Opens an object as a seekable, read-only file.
     pub async fn open(&self, key: &str) -> Result<File> {
         File::open(&self.calls, key).await
     }
 
-    /// Of an object, newest first.
+    /// Returns the versions of an object, newest first.
     pub async fn versions(&self, key: &str) -> Result<Vec<Entry>> {
         let request = schema::ListVersionsRequest { key: Some(key.to_owned()) };
         Ok(self.calls.read(request).await?.entries.into_iter().map(Into::into).collect())
     }
 
-    /// Tags that match, such as `press/*`; without a pattern, all that the application may see.
+    /// Lists the tags that match a pattern such as `press/*`. Without patterns, lists all that the application may see.
     pub fn tags(&self, patterns: &[&str]) -> Pages<Tag> {
-        Pages::new(&self.calls, schema::ListTagsRequest { r#match: texts(patterns), ..Default::default() })
+        Pages::new(&self.calls, schema::ListTagsRequest { r#match: to_strings(patterns), ..Default::default() })
     }
 
-    /// In the order of the tags.
+    /// Returns the current readings, in the order of the tags.
     pub async fn read_tags(&self, tags: &[&str]) -> Result<Vec<Reading>> {
-        let answer = self.calls.read(schema::ReadTagsRequest { tags: texts(tags) }).await?;
-        Ok(answer.readings.into_iter().map(Into::into).collect())
+        let response = self.calls.read(schema::ReadTagsRequest { tags: to_strings(tags) }).await?;
+        Ok(response.readings.into_iter().map(Into::into).collect())
     }
 
-    /// All values first, then what changes, once a second at most.
+    /// Subscribes to tags. The first update has all values; later ones have the changes, at most once a second.
     pub async fn subscribe_tags(&self, patterns: &[&str]) -> Result<Subscription> {
-        Subscription::open(&self.calls, schema::SubscribeTagsRequest { r#match: texts(patterns) }).await
+        Subscription::open(&self.calls, schema::SubscribeTagsRequest { r#match: to_strings(patterns) }).await
     }
 
     pub async fn history(&self, history: History) -> Result<Readings> {
@@ -297,12 +305,12 @@ impl Client {
         Readings::open(&self.calls, request).await
     }
 
-    /// Set a tag, once, within 10 s. It fails with `Unknown` where no answer came.
+    /// Sends a command that sets a tag, at most once and within 10 s. Fails with `Unknown` if no response arrives.
     pub async fn command(&self, tag: &str, value: impl Into<Value>) -> Result<CommandResult> {
         self.command_within(tag, value, Duration::from_secs(10)).await
     }
 
-    /// Not later than that.
+    /// Like `command`, but the command expires after `within`.
     pub async fn command_within(&self, tag: &str, value: impl Into<Value>, within: Duration) -> Result<CommandResult> {
         let limit = within.try_into().map_err(|_| Error::new(Kind::Invalid, "`within` is too long"))?;
         let request = schema::CommandRequest {
@@ -311,17 +319,17 @@ impl Client {
             within: Some(limit),
             id: Some(format!("{:032x}", rand::random::<u128>())),
         };
-        let answer = self.calls.command(request, within).await?;
+        let response = self.calls.command(request, within).await?;
         Ok(CommandResult {
-            id: answer.id.unwrap_or_default(),
-            state: answer.state.unwrap_or_default(),
-            reason: answer.reason.unwrap_or_default(),
+            id: response.id.unwrap_or_default(),
+            state: response.state.unwrap_or_default(),
+            reason: response.reason.unwrap_or_default(),
         })
     }
 }
 
-fn texts(list: &[&str]) -> Vec<String> {
-    list.iter().map(|&one| one.to_owned()).collect()
+fn to_strings(list: &[&str]) -> Vec<String> {
+    list.iter().map(|&text| text.to_owned()).collect()
 }
 
 fn range_of(prefix: &str) -> KeyRange {

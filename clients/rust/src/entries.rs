@@ -1,10 +1,10 @@
-//! What lies in the store, and what is written to it.
+//! Entries of the store, and requests to write them.
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use crate::schema::{self, label_value};
 
-/// What a label says. Whole numbers and others are compared by value.
+/// The value of a label. Integers and floating-point numbers are compared by numeric value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Label {
     Text(String),
@@ -40,7 +40,7 @@ impl From<Label> for schema::LabelValue {
     }
 }
 
-/// Nothing for a kind that a later gateway has.
+/// Returns None for a type that only a newer gateway supports.
 fn label_of(value: schema::LabelValue) -> Option<Label> {
     use label_value::Kind;
     Some(match value.kind? {
@@ -52,18 +52,18 @@ fn label_of(value: schema::LabelValue) -> Option<Label> {
     })
 }
 
-/// One key with what it holds: a value, or an object, which is read as a file.
+/// A key and its content: either a value, or an object, which is read as a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     pub key: String,
-    /// Of the last change.
+    /// The revision of the last change.
     pub revision: i64,
-    /// None for an object, and where only keys were asked for.
+    /// None for an object, or if only keys were requested.
     pub value: Option<Vec<u8>>,
     pub is_object: bool,
-    /// Of an object or a value, in bytes.
+    /// The size of the object or value, in bytes.
     pub size: u64,
-    /// Of an object's whole content.
+    /// The SHA-256 digest of an object's content.
     pub sha256: Option<Vec<u8>>,
     pub content_type: String,
     pub labels: BTreeMap<String, Label>,
@@ -73,7 +73,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The value as text; what is not UTF-8 is replaced.
+    /// Returns the value as text. Invalid UTF-8 is replaced with U+FFFD.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.value.as_deref().unwrap_or_default()).into_owned()
     }
@@ -83,7 +83,7 @@ impl From<schema::Entry> for Entry {
     fn from(message: schema::Entry) -> Self {
         let address = message.address.unwrap_or_default();
         let length = message.value.as_ref().map_or(0, Vec::len) as i64;
-        let size = message.object.as_ref().map_or(length, |one| one.size.unwrap_or_default());
+        let size = message.object.as_ref().map_or(length, |object| object.size.unwrap_or_default());
         let labels = message.labels.into_iter();
         Self {
             key: address.key.unwrap_or_default(),
@@ -91,7 +91,7 @@ impl From<schema::Entry> for Entry {
             value: message.value,
             is_object: message.object.is_some(),
             size: size as u64,
-            sha256: message.object.and_then(|one| one.sha256),
+            sha256: message.object.and_then(|object| object.sha256),
             content_type: message.content_type.unwrap_or_default(),
             labels: labels.filter_map(|(name, value)| Some((name, label_of(value)?))).collect(),
             created_revision: message.created_revision.unwrap_or_default(),
@@ -101,12 +101,12 @@ impl From<schema::Entry> for Entry {
     }
 }
 
-/// One key to write: `Write::new("recipes/7", "speed=42").label("line", 3)`.
+/// A write to one key: `Write::new("recipes/7", "speed=42").label("line", 3)`.
 #[derive(Clone, Debug, Default)]
 pub struct Write(schema::Write);
 
 impl Write {
-    /// A value has up to 256 KiB: upload what is larger.
+    /// Creates a write. The value is limited to 256 KiB: upload larger data as an object.
     pub fn new(key: impl Into<String>, value: impl Into<Vec<u8>>) -> Self {
         Self(schema::Write { key: Some(key.into()), value: Some(value.into()), ..Default::default() })
     }
@@ -116,19 +116,19 @@ impl Write {
         self
     }
 
-    /// Such as image/png.
+    /// Sets the media type, such as image/png.
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.0.content_type = Some(content_type.into());
         self
     }
 
-    /// Only if the key has this revision, else it fails with `Changed`; 0: only if it is not there.
+    /// Makes the write fail with `Changed` unless the key has this revision. With 0, the key must not exist.
     pub fn if_revision(mut self, revision: i64) -> Self {
         self.0.if_revision = Some(revision);
         self
     }
 
-    /// The key goes when this lease ends.
+    /// Attaches the key to a lease: the key is deleted when the lease ends.
     pub fn lease(mut self, lease: i64) -> Self {
         self.0.lease = Some(lease);
         self
@@ -155,35 +155,35 @@ impl Object {
         self
     }
 
-    /// Such as image/png.
+    /// Sets the media type, such as image/png.
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.0.content_type = Some(content_type.into());
         self
     }
 
-    /// As of `Write`.
+    /// See [`Write::if_revision`].
     pub fn if_revision(mut self, revision: i64) -> Self {
         self.0.if_revision = Some(revision);
         self
     }
 
-    /// It is deleted after this time.
+    /// Has the object deleted after this time.
     pub fn keep_for(mut self, time: Duration) -> Self {
         self.0.keep_for = time.try_into().ok();
         self
     }
 
-    /// Nobody can delete or replace it before.
+    /// Prevents the object from being deleted or replaced for this time.
     pub fn lock_for(mut self, time: Duration) -> Self {
         self.0.lock_for = time.try_into().ok();
         self
     }
 }
 
-/// Of a transaction.
+/// A condition of a transaction.
 #[derive(Clone, Debug)]
 pub enum Condition {
-    /// 0: the key is not there.
+    /// The key has this revision. 0 means that the key does not exist.
     Revision(String, i64),
     Value(String, Vec<u8>),
 }
@@ -199,7 +199,7 @@ impl From<Condition> for schema::Condition {
     }
 }
 
-/// What a transaction does.
+/// An operation of a transaction.
 #[derive(Clone, Debug)]
 pub enum Operation {
     Write(Write),

@@ -1,4 +1,4 @@
-//! Why a call failed.
+//! Errors, and their conversion from gRPC statuses.
 use std::fmt;
 
 use prost::Message;
@@ -6,38 +6,38 @@ use tonic::{Code, Status};
 
 use crate::schema::{ErrorStatus, Fault, Reason};
 
-/// What to do about it.
+/// The kind of an [`Error`], which determines how to handle it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
-    /// Something in the request cannot be: `field` says what.
+    /// The request is invalid. `field` names the offending field.
     Invalid,
     /// There is no such key, version or lease.
     NotFound,
-    /// Somebody else changed the key meanwhile: read it again, then decide anew.
+    /// Another client has changed the key in the meantime. Read it again before retrying.
     Changed,
-    /// The application may not do this, or nobody knows its id and secret.
+    /// The application is not permitted to do this, or its id or secret is not recognised.
     Denied,
-    /// A quota, a rate or the disk.
+    /// A quota or rate limit was exceeded, or the disk is full.
     Full,
-    /// No gateway answered in time. Nothing happened.
+    /// No gateway responded in time. The request had no effect.
     Unavailable,
-    /// No gateway said how it went: it may have happened. Read what is there before you do it again.
+    /// The outcome is unknown: the request may have been applied. Read the current state before retrying.
     Unknown,
-    /// The changes from that revision on are no longer kept: read the keys again, and watch from there.
+    /// The changes from that revision are no longer retained. Read the keys again, and watch from there.
     Compacted,
-    /// Content did not arrive as it was sent.
+    /// The content was corrupted in transfer.
     Damaged,
-    /// A file on this machine cannot be read or written.
+    /// A local file cannot be read or written.
     File,
 }
 
-/// A call failed.
+/// The error of a failed call.
 #[derive(Clone, Debug)]
 pub struct Error {
     pub kind: Kind,
     pub text: String,
-    /// Of the request, such as `write.key`; empty where that is not known.
+    /// The offending field of the request, such as `write.key`; empty if unknown.
     pub field: String,
     pub found: String,
     pub expected: String,
@@ -60,15 +60,15 @@ impl Error {
         Self { kind, text: text.into(), field, found, expected, is_not_authenticated: false }
     }
 
-    fn take(&mut self, fault: Fault) {
+    fn apply_fault(&mut self, fault: Fault) {
         self.kind = kind_of(fault.reason());
         self.field = fault.field.unwrap_or_default();
         self.found = fault.found.unwrap_or_default();
         self.expected = fault.expected.unwrap_or_default();
     }
 
-    /// Whether another attempt may help.
-    pub(crate) fn is_passing(&self) -> bool {
+    /// Returns whether a retry may succeed.
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(self.kind, Kind::Unavailable | Kind::Unknown) && self.field != "identity.session"
     }
 }
@@ -87,7 +87,7 @@ impl From<Error> for std::io::Error {
 }
 
 impl From<Status> for Error {
-    /// Where nobody knows whether it happened: `Unknown`.
+    /// Converts a gRPC status. The kind is `Unknown` if the status does not show whether the request was applied.
     fn from(status: Status) -> Self {
         let mut text = status.message().to_owned();
         let mut source = std::error::Error::source(&status);
@@ -105,31 +105,31 @@ impl From<Status> for Error {
             Code::NotFound => Kind::NotFound,
             Code::PermissionDenied | Code::Unauthenticated => Kind::Denied,
             Code::ResourceExhausted => Kind::Full,
-            _ => Kind::Unknown, // what answered is no gateway, or gRPC itself
+            _ => Kind::Unknown, // the status comes from gRPC itself, or from a peer that is not a gateway
         };
         let mut error = Self::new(kind, text);
         if status.code() == Code::Unauthenticated {
             error.is_not_authenticated = true;
-        } else if let Some(fault) = ErrorStatus::decode(status.details()).ok().and_then(fault_in) {
-            error.take(fault);
+        } else if let Some(fault) = ErrorStatus::decode(status.details()).ok().and_then(extract_fault) {
+            error.apply_fault(fault);
         }
         error
     }
 }
 
 impl From<ErrorStatus> for Error {
-    /// What a gateway says itself.
+    /// Converts an error that a gateway reported in a response.
     fn from(status: ErrorStatus) -> Self {
         let mut error = Self::new(Kind::Unknown, status.message());
-        if let Some(fault) = fault_in(status) {
-            error.take(fault);
+        if let Some(fault) = extract_fault(status) {
+            error.apply_fault(fault);
         }
         error
     }
 }
 
-fn fault_in(status: ErrorStatus) -> Option<Fault> {
-    let fault = status.details.into_iter().find(|one| one.type_url.ends_with("/edgegateway.v1.Fault"))?;
+fn extract_fault(status: ErrorStatus) -> Option<Fault> {
+    let fault = status.details.into_iter().find(|detail| detail.type_url.ends_with("/edgegateway.v1.Fault"))?;
     Fault::decode(fault.value.as_slice()).ok()
 }
 

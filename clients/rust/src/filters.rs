@@ -1,18 +1,18 @@
-//! Conditions of queries: `label("line").is(3) & !label("result").exists()`.
+//! Query filters: `label("line").is(3) & !label("result").exists()`.
 use std::ops::{BitAnd, BitOr, Not};
 
 use crate::entries::Label;
 use crate::schema::filter::Kind;
 use crate::schema::{self, Comparison};
 
-/// What entries must be like.
+/// A condition that entries must meet.
 #[derive(Clone, Debug)]
 pub struct Filter(pub(crate) schema::Filter);
 
 /// A label to compare.
 pub struct Labeled(String);
 
-/// A label of entries; or `@key`, `@size`, `@content_type`, `@written_at`.
+/// Starts a filter on a label, or on `@key`, `@size`, `@content_type` or `@written_at`.
 pub fn label(name: impl Into<String>) -> Labeled {
     Labeled(name.into())
 }

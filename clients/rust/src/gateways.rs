@@ -1,4 +1,4 @@
-//! The gateways of a site, one of which is asked.
+//! Connections to the gateways of a site, and failover between them.
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,10 +18,10 @@ use crate::schema::{Method, WriteRequest, WriteResponse};
 use crate::shared_writes::SharedWrites;
 use crate::tokens::Tokens;
 
-const PORT: &str = "7410"; // of a gateway that nobody gave another one
-pub(crate) const CONNECT: Duration = Duration::from_secs(3); // until another gateway is tried
+const PORT: &str = "7410"; // the gateway's default port
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3); // before the client tries another gateway
 
-/// One of them. It connects when it is asked for the first time.
+/// One gateway. The client connects to it on first use.
 pub(crate) struct Gateway {
     pub address: String,
     /// Held during a login, so that concurrent calls share it.
@@ -33,34 +33,35 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     fn new(address: String, authority: Option<&Certificate>) -> Result<Self> {
-        let is_plain = authority.is_none() && is_here(&address);
-        let scheme = if is_plain { "http" } else { "https" };
-        let wrong = |error: tonic::transport::Error| Error::new(Kind::Invalid, format!("address {address}: {error}"));
+        let is_unencrypted = authority.is_none() && is_local(&address);
+        let scheme = if is_unencrypted { "http" } else { "https" };
+        let invalid_address =
+            |error: tonic::transport::Error| Error::new(Kind::Invalid, format!("address {address}: {error}"));
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
-            .map_err(wrong)?
-            .connect_timeout(CONNECT)
-            .http2_keep_alive_interval(Duration::from_secs(10)) // a gateway that stands still is noticed
+            .map_err(invalid_address)?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(Duration::from_secs(10)) // detects a frozen gateway
             .keep_alive_timeout(Duration::from_secs(5));
-        if !is_plain {
+        if !is_unencrypted {
             let tls = ClientTlsConfig::new();
             endpoint = endpoint
                 .tls_config(match authority {
-                    Some(known) => tls.ca_certificate(known.clone()),
+                    Some(certificate) => tls.ca_certificate(certificate.clone()),
                     None => tls.with_native_roots(),
                 })
-                .map_err(wrong)?;
+                .map_err(invalid_address)?;
         }
         Ok(Self { address, login: Default::default(), endpoint, channel: Mutex::new(None), writes: Default::default() })
     }
 
-    /// Returns once it answers. Where it fails, nothing was sent.
-    pub async fn connect(&self, within: Duration) -> Result<Channel> {
-        let known = self.channel.lock().unwrap().clone();
-        if let Some(channel) = known {
+    /// Returns the channel, connecting first if necessary. If this fails, no request was sent.
+    pub async fn connect(&self, time_limit: Duration) -> Result<Channel> {
+        let cached = self.channel.lock().unwrap().clone();
+        if let Some(channel) = cached {
             return Ok(channel);
         }
-        let Ok(connected) = timeout(within, self.endpoint.connect()).await else {
-            let text = format!("{} did not answer within {within:.1?}", self.address);
+        let Ok(connected) = timeout(time_limit, self.endpoint.connect()).await else {
+            let text = format!("{} did not respond within {time_limit:.1?}", self.address);
             return Err(Error::new(Kind::Unavailable, text));
         };
         let channel = connected.map_err(|error| {
@@ -70,83 +71,89 @@ impl Gateway {
         Ok(self.channel.lock().unwrap().get_or_insert(channel).clone())
     }
 
-    /// The next call makes a new connection.
+    /// Drops the channel, so that the next call reconnects.
     pub fn disconnect(&self) {
         *self.channel.lock().unwrap() = None;
     }
 }
 
-/// A call to a gateway that is connected, with a token where it wants one.
+/// A connection to a gateway, with the token if the gateway requires one.
 #[derive(Clone)]
-pub(crate) struct Line {
+pub(crate) struct Connection {
     pub address: String,
     pub token: String,
     channel: Channel,
     writes: Arc<SharedWrites>,
 }
 
-impl Line {
+impl Connection {
     pub fn new(gateway: &Gateway, channel: Channel, token: String) -> Self {
         Self { address: gateway.address.clone(), token, channel, writes: gateway.writes.clone() }
     }
 
-    /// The only answer of a method.
-    pub async fn ask<M: Method>(&self, message: M, within: Duration) -> Result<M::Answer> {
+    /// Calls a unary method and returns its response.
+    pub async fn call<M: Method>(&self, message: M, time_limit: Duration) -> Result<M::Response> {
         let was_sent = Arc::new(AtomicBool::new(false));
-        let answer = match timeout(within, self.ask_once(message, within, was_sent.clone())).await {
-            Ok(answer) => answer,
-            Err(_) => Err(self.silent(within)),
+        let response = match timeout(time_limit, self.call_once(message, time_limit, was_sent.clone())).await {
+            Ok(response) => response,
+            Err(_) => Err(self.timeout_error(time_limit)),
         };
-        answer.map_err(|mut error| {
+        response.map_err(|mut error| {
             if error.kind == Kind::Unknown && !was_sent.load(Ordering::Relaxed) {
-                error.kind = Kind::Unavailable; // the connection was lost before, and there was no other one
+                error.kind = Kind::Unavailable; // the connection was lost before sending, and reconnecting failed
             }
             error
         })
     }
 
-    /// `was_sent`: set once a connection takes the message.
-    async fn ask_once<M: Method>(&self, message: M, within: Duration, was_sent: Arc<AtomicBool>) -> Result<M::Answer> {
+    /// Sends the request once. Sets `was_sent` when the transport consumes the message.
+    async fn call_once<M: Method>(
+        &self,
+        message: M,
+        time_limit: Duration,
+        was_sent: Arc<AtomicBool>,
+    ) -> Result<M::Response> {
         let (mut grpc, path) = self.open::<M>().await?;
         let mut request = self.request(tokio_stream::once(message).map(move |message| {
             was_sent.store(true, Ordering::Relaxed);
             message
         }))?;
-        request.set_timeout(within);
-        Ok(grpc.client_streaming(request, path, ProstCodec::<M, M::Answer>::default()).await?.into_inner())
+        request.set_timeout(time_limit);
+        Ok(grpc.client_streaming(request, path, ProstCodec::<M, M::Response>::default()).await?.into_inner())
     }
 
-    /// As `ask`, in one call with others that write at the same time.
-    pub async fn write(&self, message: WriteRequest, within: Duration) -> Result<WriteResponse> {
-        self.writes.write(self, message, within).await
+    /// Like `call`, but batches the write with concurrent writes.
+    pub async fn write(&self, message: WriteRequest, time_limit: Duration) -> Result<WriteResponse> {
+        self.writes.write(self, message, time_limit).await
     }
 
-    /// A method that answers a stream.
-    pub async fn follow<M: Method>(&self, message: M) -> Result<Streaming<M::Answer>> {
+    /// Calls a server-streaming method.
+    pub async fn server_streaming<M: Method>(&self, message: M) -> Result<Streaming<M::Response>> {
         let (mut grpc, path) = self.open::<M>().await?;
-        let codec = ProstCodec::<M, M::Answer>::default();
+        let codec = ProstCodec::<M, M::Response>::default();
         Ok(grpc.server_streaming(self.request(message)?, path, codec).await?.into_inner())
     }
 
-    /// A method that takes one too.
-    pub async fn exchange<M: Method>(
+    /// Calls a bidirectional streaming method.
+    pub async fn bidi_streaming<M: Method>(
         &self,
         messages: impl Stream<Item = M> + Send + 'static,
-    ) -> Result<Streaming<M::Answer>> {
+    ) -> Result<Streaming<M::Response>> {
         let (mut grpc, path) = self.open::<M>().await?;
-        let codec = ProstCodec::<M, M::Answer>::default();
+        let codec = ProstCodec::<M, M::Response>::default();
         Ok(grpc.streaming(self.request(messages)?, path, codec).await?.into_inner())
     }
 
-    pub fn silent(&self, within: Duration) -> Error {
-        Error::new(Kind::Unknown, format!("{} said nothing for {:.1?}", self.address, within))
+    pub fn timeout_error(&self, time_limit: Duration) -> Error {
+        Error::new(Kind::Unknown, format!("no message from {} for {:.1?}", self.address, time_limit))
     }
 
     fn request<T>(&self, message: T) -> Result<Request<T>> {
         let mut request = Request::new(message);
         if !self.token.is_empty() {
             let value = format!("Bearer {}", self.token).parse();
-            let value = value.map_err(|_| Error::new(Kind::Denied, "the gateway gave a token that cannot be sent"))?;
+            let value =
+                value.map_err(|_| Error::new(Kind::Denied, "the gateway issued a token with invalid characters"))?;
             request.metadata_mut().insert("authorization", value);
         }
         Ok(request)
@@ -159,10 +166,10 @@ impl Line {
     }
 }
 
-/// Asks the first of the addresses, and the next one once that fails.
+/// The gateways of a site. The client uses the first one, and moves on to the next when it fails.
 pub(crate) struct Gateways {
     all: Vec<Gateway>,
-    at: AtomicUsize,
+    current_index: AtomicUsize,
     pub tokens: Tokens,
 }
 
@@ -173,7 +180,7 @@ impl Gateways {
             return invalid("found no address, expected one such as \"10.0.0.11:7410\"");
         }
         if options.application.is_empty() != options.secret.is_empty() {
-            return invalid("found one of `application` and `secret`, expected both or none");
+            return invalid("found only one of `application` and `secret`, expected both or neither");
         }
         let authority = match &options.authority {
             None => None,
@@ -187,45 +194,48 @@ impl Gateways {
                 Some(Certificate::from_pem(text))
             }
         };
-        let all = addresses.iter().map(|text| Gateway::new(address_of(text)?, authority.as_ref()));
+        let all = addresses.iter().map(|text| Gateway::new(with_default_port(text)?, authority.as_ref()));
         let tokens = Tokens::new(&options.application, &options.secret);
-        Ok(Self { all: all.collect::<Result<_>>()?, at: AtomicUsize::new(0), tokens })
+        Ok(Self { all: all.collect::<Result<_>>()?, current_index: AtomicUsize::new(0), tokens })
     }
 
     pub fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// Whom to ask, by number.
+    /// Returns the index of the gateway in use.
     pub fn current(&self) -> usize {
-        self.at.load(Ordering::Relaxed)
+        self.current_index.load(Ordering::Relaxed)
     }
 
-    pub fn get(&self, number: usize) -> &Gateway {
-        &self.all[number]
+    pub fn get(&self, index: usize) -> &Gateway {
+        &self.all[index]
     }
 
-    /// It answered: it is asked from now on.
-    pub fn prefer(&self, number: usize) {
-        self.at.store(number, Ordering::Relaxed);
+    /// Switches to a gateway that has responded.
+    pub fn prefer(&self, index: usize) {
+        self.current_index.store(index, Ordering::Relaxed);
     }
 
-    /// It failed: others are asked from now on.
-    pub fn leave(&self, number: usize) {
-        self.all[number].disconnect();
-        let next = (number + 1) % self.all.len();
-        let _ = self.at.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed); // others may have left it
+    /// Disconnects from a gateway that has failed, and switches to the next one.
+    pub fn mark_failed(&self, index: usize) {
+        self.all[index].disconnect();
+        let next = (index + 1) % self.all.len();
+        // Another call may have switched already.
+        let _ = self.current_index.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 }
 
-/// With a port.
-fn address_of(text: &str) -> Result<String> {
-    if text.is_empty() || text.contains(|one: char| one.is_whitespace() || one == '/') {
+/// Validates an address, and appends the default port if it has none.
+fn with_default_port(text: &str) -> Result<String> {
+    if text.is_empty() || text.contains(|character: char| character.is_whitespace() || character == '/') {
         let expected = format!("expected HOST or HOST:PORT, such as \"10.0.0.11:{PORT}\"");
         return Err(Error::new(Kind::Invalid, format!("address: found {text:?}, {expected}")));
     }
     let has_port = text.rsplit_once(':').is_some_and(|(host, port)| {
-        !port.is_empty() && port.bytes().all(|one| one.is_ascii_digit()) && (!host.contains(':') || host.ends_with(']'))
+        !port.is_empty()
+            && port.bytes().all(|byte| byte.is_ascii_digit())
+            && (!host.contains(':') || host.ends_with(']'))
     });
     let is_bare = text.contains(':') && !text.starts_with('['); // IPv6
     Ok(match (has_port, is_bare) {
@@ -235,10 +245,10 @@ fn address_of(text: &str) -> Result<String> {
     })
 }
 
-/// TLS is left out for a gateway on this machine that nobody named an authority for.
-fn is_here(address: &str) -> bool {
+/// Returns whether the address is on this machine. Such a gateway is used without TLS unless `authority` is set.
+fn is_local(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|one| one.is_loopback())
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -246,8 +256,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_can_be_left_out() {
-        for (given, wanted) in [
+    fn port_is_optional() {
+        for (given, expected) in [
             ("gw1", "gw1:7410"),
             ("10.0.0.11:1", "10.0.0.11:1"),
             ("::1", "[::1]:7410"),
@@ -255,8 +265,8 @@ mod tests {
             ("[::1]:1", "[::1]:1"),
             ("fd00::1:7410", "[fd00::1:7410]:7410"),
         ] {
-            assert_eq!(address_of(given).unwrap(), wanted);
+            assert_eq!(with_default_port(given).unwrap(), expected);
         }
-        assert!(address_of("http://a:1").unwrap_err().text.starts_with("address: found \"http://a:1\""));
+        assert!(with_default_port("http://a:1").unwrap_err().text.starts_with("address: found \"http://a:1\""));
     }
 }

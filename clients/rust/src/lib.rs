@@ -1,5 +1,5 @@
-//! Programs use the store that the gateways of a site share: values, objects of any size, and what changes. They also
-//! read the gateway's tags and send commands. See README.md.
+//! A client for the store that the gateways of a site share: values, objects of any size, and change notifications. It
+//! can also read the gateway's tags and send commands. See README.md.
 mod attempts;
 mod calls;
 mod client;

@@ -11,25 +11,29 @@ fn too_large(field: String, size: usize, expected: String) -> Error {
     Error { field, found, expected, ..error }
 }
 
-/// Fails if the value has to be uploaded as an object. `place` names the write in its request.
-pub(crate) fn check_write(write: &Write, place: std::fmt::Arguments<'_>) -> Result<()> {
+/// Fails if the value has to be uploaded as an object. `field_path` locates the write in its request.
+pub(crate) fn check_write(write: &Write, field_path: std::fmt::Arguments<'_>) -> Result<()> {
     match write.value().len() {
         ..=VALUE_BYTES_MAX => Ok(()),
-        size => Err(too_large(format!("{place}.value"), size, format!("at most {VALUE_BYTES_MAX}: more is an object"))),
+        size => Err(too_large(
+            format!("{field_path}.value"),
+            size,
+            format!("at most {VALUE_BYTES_MAX}: store larger data as an object"),
+        )),
     }
 }
 
-/// As `check_write`, for one branch of a transaction.
+/// Like `check_write`, for one branch of a transaction.
 pub(crate) fn check_operations(operations: &[Operation], branch: &str) -> Result<()> {
-    for (at, operation) in operations.iter().enumerate() {
+    for (index, operation) in operations.iter().enumerate() {
         if let Some(operation::Kind::Write(write)) = &operation.kind {
-            check_write(write, format_args!("{branch}[{at}].write"))?;
+            check_write(write, format_args!("{branch}[{index}].write"))?;
         }
     }
     Ok(())
 }
 
-/// Fails if gRPC would refuse the message for its size.
+/// Fails if gRPC would reject the message as too large.
 pub(crate) fn check_request(request: &impl prost::Message) -> Result<()> {
     match request.encoded_len() {
         ..=REQUEST_BYTES_MAX => Ok(()),

@@ -1,4 +1,4 @@
-//! Answers that come one after the other, in pages or as a stream.
+//! Results that arrive in pages or as a stream.
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,14 +15,15 @@ use crate::errors::{Error, Kind, Result};
 use crate::schema::{ListRequest, ListTagsRequest, Method, QueryRequest, ReadHistoryRequest, SubscribeTagsRequest};
 use crate::tags::{Reading, Tag, TagUpdate};
 use crate::tasks::{Polled, Source, Task};
-use crate::watches::Follower;
+use crate::watches::ResponseStream;
 
 /// All entries of a list or a query, for "list, then watch".
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Listing {
     pub entries: Vec<Entry>,
-    /// That of the oldest page. A watch from `revision + 1` misses nothing, but can repeat what a later page contained.
+    /// The revision of the oldest page. A watch from `revision + 1` misses nothing, but can repeat changes that a later
+    /// page already contained.
     pub revision: i64,
 }
 
@@ -32,25 +33,25 @@ pub(crate) struct Page<Item> {
     revision: Option<i64>,
 }
 
-/// A request that is answered in pages.
+/// A request whose response is paginated.
 pub(crate) trait Paged: Method {
     type Item: Send;
-    fn go_on(&mut self, token: String);
-    fn page(answer: Self::Answer) -> Page<Self::Item>;
+    fn set_page_token(&mut self, token: String);
+    fn page(response: Self::Response) -> Page<Self::Item>;
 }
 
 macro_rules! paged {
     ($($request:ident $item:ident $field:ident $($revision:ident)?,)*) => {$(
         impl Paged for $request {
             type Item = $item;
-            fn go_on(&mut self, token: String) {
+            fn set_page_token(&mut self, token: String) {
                 self.page_token = Some(token);
             }
-            fn page(answer: Self::Answer) -> Page<$item> {
+            fn page(response: Self::Response) -> Page<$item> {
                 Page {
-                    items: answer.$field.into_iter().map(Into::into).collect(),
-                    next: answer.next_page_token.unwrap_or_default(),
-                    revision: None$(.or(answer.$revision))?,
+                    items: response.$field.into_iter().map(Into::into).collect(),
+                    next: response.next_page_token.unwrap_or_default(),
+                    revision: None$(.or(response.$revision))?,
                 }
             }
         }
@@ -58,7 +59,7 @@ macro_rules! paged {
 }
 paged! {ListRequest Entry entries revision, QueryRequest Entry entries revision, ListTagsRequest Tag tags,}
 
-/// Implements `Stream` by the type's `poll`. The stream ends after an error, so that collecting it ends too.
+/// Implements `Stream` using the type's `poll`. The stream ends after an error, so that collecting it ends too.
 macro_rules! stream {
     ($type:ty, $item:ty $(, $generic:ident)?) => {
         impl$(<$generic>)? Stream for $type {
@@ -81,13 +82,13 @@ stream!(Readings, Reading);
 
 type Request<Item> = Task<Result<Page<Item>>>;
 
-/// Items that are fetched page by page: `while let Some(item) = found.next().await? {…}`.
+/// Items that are fetched page by page: `while let Some(item) = pages.next().await? {…}`.
 ///
 /// It is also a [`Stream`], which ends after an error.
 pub struct Pages<Item> {
-    ask: Box<dyn Fn(String) -> Request<Item> + Send + Sync>,
+    fetch_page: Box<dyn Fn(String) -> Request<Item> + Send + Sync>,
     request: Option<Request<Item>>,
-    token: Option<String>, // of the next page; empty for the first one
+    token: Option<String>, // the token of the next page; empty for the first one
     page: VecDeque<Item>,
     revision: Option<i64>, // the lowest so far
     has_failed: bool,
@@ -101,39 +102,39 @@ impl<Item> Pages<Item> {
         Item: Send + 'static,
     {
         let calls = calls.clone();
-        let ask = Box::new(move |token: String| {
+        let fetch_page = Box::new(move |token: String| {
             let (calls, mut request) = (calls.clone(), request.clone());
             if !token.is_empty() {
-                request.go_on(token);
+                request.set_page_token(token);
             }
             Task::spawn(async move { Ok(M::page(calls.read(request).await?)) })
         });
         let token = Some(String::new());
-        Self { ask, request: None, token, page: VecDeque::new(), revision: None, has_failed: false }
+        Self { fetch_page, request: None, token, page: VecDeque::new(), revision: None, has_failed: false }
     }
 
-    /// None at the end. After an error, another call requests the same page again.
+    /// Returns the next item, or None at the end. After an error, the next call requests the same page again.
     pub async fn next(&mut self) -> Result<Option<Item>> {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// All that are left.
+    /// Returns all remaining items.
     pub async fn all(mut self) -> Result<Vec<Item>> {
-        self.rest().await
+        self.collect_remaining().await
     }
 
-    async fn rest(&mut self) -> Result<Vec<Item>> {
-        let mut found = Vec::new();
+    async fn collect_remaining(&mut self) -> Result<Vec<Item>> {
+        let mut items = Vec::new();
         while let Some(item) = self.next().await? {
-            found.push(item);
+            items.push(item);
         }
-        Ok(found)
+        Ok(items)
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Item>>> {
         while self.page.is_empty() {
             let Some(token) = &self.token else { break };
-            let request = self.request.get_or_insert_with(|| (self.ask)(token.clone()));
+            let request = self.request.get_or_insert_with(|| (self.fetch_page)(token.clone()));
             let page = ready!(Pin::new(request).poll(context));
             self.request = None;
             let page = page??;
@@ -147,35 +148,35 @@ impl<Item> Pages<Item> {
 
 impl Pages<Entry> {
     pub(crate) async fn listing(mut self) -> Result<Listing> {
-        Ok(Listing { entries: self.rest().await?, revision: self.revision.unwrap_or_default() })
+        Ok(Listing { entries: self.collect_remaining().await?, revision: self.revision.unwrap_or_default() })
     }
 }
 
-/// A stream that is not resumed at another gateway, because that has other tags.
+/// A stream that is not resumed on another gateway, because each gateway has its own tags.
 struct Messages<M: Method> {
-    stream: Follower<M>,
-    wait: Option<Duration>, // for the next message
-    later: Option<Duration>,
+    stream: ResponseStream<M>,
+    wait: Option<Duration>, // the timeout for the next message
+    idle_timeout: Option<Duration>,
 }
 
 impl<M: Method> Messages<M> {
-    /// The first message has to arrive within the timeout, and each further one within `later`.
-    async fn open(calls: &Calls, request: M, later: Option<Duration>) -> Result<Polled<Self>> {
+    /// Opens the stream. The first message must arrive within the call's timeout, each later one within `idle_timeout`.
+    async fn open(calls: &Calls, request: M, idle_timeout: Option<Duration>) -> Result<Polled<Self>> {
         let mut attempts = calls.attempts();
-        let stream = Follower::new(attempts.begin().await?, request);
-        Ok(Polled::new(Self { stream, wait: Some(attempts.left()), later }))
+        let stream = ResponseStream::new(attempts.begin().await?, request);
+        Ok(Polled::new(Self { stream, wait: Some(attempts.remaining()), idle_timeout }))
     }
 }
 
 impl<M: Method> Source for Messages<M> {
-    type Message = Option<M::Answer>;
+    type Message = Option<M::Response>;
 
     async fn receive(&mut self) -> Result<Self::Message> {
         let Some(wait) = self.wait else { return self.stream.receive().await };
         let Ok(message) = timeout(wait, self.stream.receive()).await else {
-            return Err(Error { kind: Kind::Unavailable, ..self.stream.line.silent(wait) });
+            return Err(Error { kind: Kind::Unavailable, ..self.stream.connection.timeout_error(wait) });
         };
-        self.wait = self.later;
+        self.wait = self.idle_timeout;
         message
     }
 }
@@ -191,7 +192,7 @@ impl Subscription {
         Ok(Self { messages: Messages::open(calls, request, None).await?, has_failed: false })
     }
 
-    /// None at the end.
+    /// Returns the next update, or None at the end.
     pub async fn next(&mut self) -> Result<Option<TagUpdate>> {
         poll_fn(|context| self.poll(context)).await
     }
@@ -217,7 +218,7 @@ impl Readings {
         Ok(Self { messages, page: VecDeque::new(), has_failed: false })
     }
 
-    /// None at the end.
+    /// Returns the next reading, or None at the end.
     pub async fn next(&mut self) -> Result<Option<Reading>> {
         poll_fn(|context| self.poll(context)).await
     }

@@ -14,9 +14,9 @@ use rmp::{Marker, decode as read, encode as write};
 use crate::errors::{self, Error, Result};
 use crate::schema::DESCRIPTORS;
 
-const DEPTH_MAX: u32 = 64; // of nested lists and maps
+const DEPTH_MAX: u32 = 64; // the nesting limit for lists and maps
 static SCHEMA: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("script/generate-stubs wrote them"));
+    LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("script/generate-stubs generates valid descriptors"));
 
 fn extension_of(kind: &MessageDescriptor) -> Option<i8> {
     match kind.full_name() {
@@ -26,27 +26,29 @@ fn extension_of(kind: &MessageDescriptor) -> Option<i8> {
     }
 }
 
-fn wrong(text: impl Into<String>) -> Error {
+fn invalid(text: impl Into<String>) -> Error {
     Error::new(errors::Kind::Invalid, text)
 }
 
 fn descriptor_of<M: Name>() -> Result<MessageDescriptor> {
-    SCHEMA.get_message_by_name(&M::full_name()).ok_or_else(|| wrong(format!("{} is not in the schema", M::full_name())))
+    SCHEMA
+        .get_message_by_name(&M::full_name())
+        .ok_or_else(|| invalid(format!("{} is not in the schema", M::full_name())))
 }
 
 /// Returns the message as MessagePack.
 pub fn encode<M: Message + Name>(message: &M) -> Result<Vec<u8>> {
     let message = DynamicMessage::decode(descriptor_of::<M>()?, message.encode_to_vec().as_slice());
     let mut data = Vec::new();
-    let message = message.map_err(|error| wrong(error.to_string()))?;
-    write_message(&mut data, &message).map_err(|error| wrong(error.to_string()))?;
+    let message = message.map_err(|error| invalid(error.to_string()))?;
+    write_message(&mut data, &message).map_err(|error| invalid(error.to_string()))?;
     Ok(data)
 }
 
 /// Parses a message. Fails with `Invalid` if the data is not such a message.
 pub fn decode<M: Message + Name + Default>(data: &[u8]) -> Result<M> {
     let message = message_of(&descriptor_of::<M>()?, parse(data)?)?;
-    M::decode(message.encode_to_vec().as_slice()).map_err(|error| wrong(error.to_string()))
+    M::decode(message.encode_to_vec().as_slice()).map_err(|error| invalid(error.to_string()))
 }
 
 // Writing
@@ -70,7 +72,7 @@ fn write_message(data: &mut Vec<u8>, message: &DynamicMessage) -> io::Result<()>
 fn write_value(data: &mut Vec<u8>, value: &Value) -> io::Result<()> {
     match value {
         Value::Message(message) => write_message(data, message)?,
-        Value::Bool(truth) => write::write_bool(data, *truth)?,
+        Value::Bool(flag) => write::write_bool(data, *flag)?,
         Value::I32(number) | Value::EnumNumber(number) => _ = write::write_sint(data, (*number).into())?,
         Value::I64(number) => _ = write::write_sint(data, *number)?,
         Value::U32(number) => _ = write::write_uint(data, (*number).into())?,
@@ -100,146 +102,146 @@ fn write_value(data: &mut Vec<u8>, value: &Value) -> io::Result<()> {
 // Reading
 
 #[derive(Debug)]
-enum Found {
-    Nothing,
-    Truth(bool),
+enum Parsed {
+    Nil,
+    Bool(bool),
     Integer(i128),
     Number(f64),
     Text(String),
     Bytes(Vec<u8>),
-    List(Vec<Found>),
-    Map(Vec<(Found, Found)>),
+    List(Vec<Parsed>),
+    Map(Vec<(Parsed, Parsed)>),
     Extension(i8, Vec<u8>),
 }
 
 /// Builds values with rmp. The crate rmpv would do that too, but it reads the invalid byte 0xc1 as nil.
 struct Reader<'a> {
-    size: usize, // of the whole input
+    size: usize, // the length of the whole input
     rest: &'a [u8],
 }
 
-fn parse(data: &[u8]) -> Result<Found> {
+fn parse(data: &[u8]) -> Result<Parsed> {
     let mut reader = Reader { size: data.len(), rest: data };
     let parsed = reader.value(0)?;
     match reader.rest.len() {
         0 => Ok(parsed),
-        left => Err(wrong(format!("found {left} bytes behind the message"))),
+        remaining => Err(invalid(format!("found {remaining} bytes behind the message"))),
     }
 }
 
 impl<'a> Reader<'a> {
-    /// Consumes one value or header with a function of rmp. The type was checked, so only the data can run out.
+    /// Consumes one value or header with an rmp function. The type was checked, so only truncated data can fail.
     fn read<T, E>(&mut self, next: impl FnOnce(&mut &'a [u8]) -> std::result::Result<T, E>) -> Result<T> {
-        let left = self.rest.len();
-        next(&mut self.rest).map_err(|_| wrong(format!("found {left} bytes at the end, expected more")))
+        let remaining = self.rest.len();
+        next(&mut self.rest).map_err(|_| invalid(format!("found {remaining} bytes at the end, expected more")))
     }
 
     fn take(&mut self, size: u32) -> Result<Vec<u8>> {
-        let left = self.rest.len();
+        let remaining = self.rest.len();
         let bytes = self.rest.split_off(..size as usize);
-        bytes.map(Vec::from).ok_or_else(|| wrong(format!("found {left} bytes at the end, expected {size}")))
+        bytes.map(Vec::from).ok_or_else(|| invalid(format!("found {remaining} bytes at the end, expected {size}")))
     }
 
-    fn value(&mut self, depth: u32) -> Result<Found> {
+    fn value(&mut self, depth: u32) -> Result<Parsed> {
         use Marker::*;
         if depth > DEPTH_MAX {
-            return Err(wrong(format!("found more than {DEPTH_MAX} lists and maps in each other")));
+            return Err(invalid(format!("found more than {DEPTH_MAX} levels of nested lists and maps")));
         }
-        let first = self.rest.first().ok_or_else(|| wrong("found 0 bytes at the end, expected 1"))?;
+        let first = self.rest.first().ok_or_else(|| invalid("found 0 bytes at the end, expected 1"))?;
         Ok(match Marker::from_u8(*first) {
             Reserved => {
-                let at = self.size - self.rest.len();
-                return Err(wrong(format!("found the byte 0xc1 at {at}, which MessagePack does not use")));
+                let offset = self.size - self.rest.len();
+                return Err(invalid(format!("found the byte 0xc1 at {offset}, which MessagePack does not use")));
             }
-            Null => self.read(read::read_nil).map(|()| Found::Nothing)?,
-            True | False => Found::Truth(self.read(read::read_bool)?),
+            Null => self.read(read::read_nil).map(|()| Parsed::Nil)?,
+            True | False => Parsed::Bool(self.read(read::read_bool)?),
             FixPos(_) | FixNeg(_) | U8 | U16 | U32 | U64 | I8 | I16 | I32 | I64 => {
-                Found::Integer(self.read(read::read_int)?)
+                Parsed::Integer(self.read(read::read_int)?)
             }
-            F32 => Found::Number(self.read(read::read_f32)?.into()),
-            F64 => Found::Number(self.read(read::read_f64)?),
+            F32 => Parsed::Number(self.read(read::read_f32)?.into()),
+            F64 => Parsed::Number(self.read(read::read_f64)?),
             FixStr(_) | Str8 | Str16 | Str32 => {
                 let size = self.read(read::read_str_len)?;
-                let at = self.size - self.rest.len();
+                let offset = self.size - self.rest.len();
                 let text = String::from_utf8(self.take(size)?);
-                Found::Text(text.map_err(|_| wrong(format!("found a text at {at} that is not UTF-8")))?)
+                Parsed::Text(text.map_err(|_| invalid(format!("found a string at {offset} that is not UTF-8")))?)
             }
             Bin8 | Bin16 | Bin32 => {
                 let size = self.read(read::read_bin_len)?;
-                Found::Bytes(self.take(size)?)
+                Parsed::Bytes(self.take(size)?)
             }
             FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => {
                 let header = self.read(read::read_ext_meta)?;
-                Found::Extension(header.typeid, self.take(header.size)?)
+                Parsed::Extension(header.typeid, self.take(header.size)?)
             }
             FixArray(_) | Array16 | Array32 => {
                 let count = self.read(read::read_array_len)?;
-                Found::List((0..count).map(|_| self.value(depth + 1)).collect::<Result<_>>()?)
+                Parsed::List((0..count).map(|_| self.value(depth + 1)).collect::<Result<_>>()?)
             }
             FixMap(_) | Map16 | Map32 => {
                 let count = self.read(read::read_map_len)?;
                 let pairs = (0..count).map(|_| Ok((self.value(depth + 1)?, self.value(depth + 1)?)));
-                Found::Map(pairs.collect::<Result<_>>()?)
+                Parsed::Map(pairs.collect::<Result<_>>()?)
             }
         })
     }
 }
 
-fn message_of(kind: &MessageDescriptor, found: Found) -> Result<DynamicMessage> {
-    let found = match found {
-        Found::Extension(code, data) if extension_of(kind) == Some(code) => parse(&data)?,
+fn message_of(kind: &MessageDescriptor, parsed: Parsed) -> Result<DynamicMessage> {
+    let parsed = match parsed {
+        Parsed::Extension(code, data) if extension_of(kind) == Some(code) => parse(&data)?,
         other => other,
     };
-    let Found::Map(pairs) = found else {
-        return Err(wrong(format!("{}: found {found:.40?}, expected a map", kind.name())));
+    let Parsed::Map(pairs) = parsed else {
+        return Err(invalid(format!("{}: found {parsed:.40?}, expected a map", kind.name())));
     };
     let mut message = DynamicMessage::new(kind.clone());
     for (key, value) in pairs {
-        let Found::Integer(number) = key else { continue };
+        let Parsed::Integer(number) = key else { continue };
         let field = u32::try_from(number).ok().and_then(|number| kind.get_field(number));
-        let (Some(field), false) = (field, matches!(value, Found::Nothing)) else { continue };
+        let (Some(field), false) = (field, matches!(value, Parsed::Nil)) else { continue };
         message.set_field(&field, field_of(&field, value)?);
     }
     Ok(message)
 }
 
-fn field_of(field: &FieldDescriptor, found: Found) -> Result<Value> {
-    match found {
-        Found::Map(pairs) if field.is_map() => {
-            let Kind::Message(entry) = field.kind() else { return Err(wrong("a map without a type")) };
+fn field_of(field: &FieldDescriptor, parsed: Parsed) -> Result<Value> {
+    match parsed {
+        Parsed::Map(pairs) if field.is_map() => {
+            let Kind::Message(entry) = field.kind() else { return Err(invalid("the map field has no entry type")) };
             let value = entry.map_entry_value_field();
-            let pair = |(key, one)| match key {
-                Found::Text(text) => Ok((MapKey::String(text), value_of(&value, one)?)),
-                other => Err(wrong(format!("{}: found the key {other:.40?}, expected a text", field.name()))),
+            let pair = |(key, item)| match key {
+                Parsed::Text(text) => Ok((MapKey::String(text), value_of(&value, item)?)),
+                other => Err(invalid(format!("{}: found the key {other:.40?}, expected a string", field.name()))),
             };
             pairs.into_iter().map(pair).collect::<Result<_>>().map(Value::Map)
         }
-        Found::List(items) if field.is_list() => {
-            items.into_iter().map(|one| value_of(field, one)).collect::<Result<_>>().map(Value::List)
+        Parsed::List(items) if field.is_list() => {
+            items.into_iter().map(|item| value_of(field, item)).collect::<Result<_>>().map(Value::List)
         }
         _ if field.is_map() || field.is_list() => {
-            Err(wrong(format!("{}: found {found:.40?}, expected a list or a map", field.name())))
+            Err(invalid(format!("{}: found {parsed:.40?}, expected a list or a map", field.name())))
         }
-        _ => value_of(field, found),
+        _ => value_of(field, parsed),
     }
 }
 
-fn value_of(field: &FieldDescriptor, found: Found) -> Result<Value> {
+fn value_of(field: &FieldDescriptor, parsed: Parsed) -> Result<Value> {
     let kind = field.kind();
-    let value = match (&kind, &found) {
-        (Kind::Message(inner), _) => return message_of(inner, found).map(Value::Message),
-        (Kind::Double, Found::Number(number)) => Some(Value::F64(*number)),
-        (Kind::Double, Found::Integer(number)) => Some(Value::F64(*number as f64)),
-        (Kind::Int64 | Kind::Sint64, Found::Integer(number)) => i64::try_from(*number).ok().map(Value::I64),
-        (Kind::Uint64, Found::Integer(number)) => u64::try_from(*number).ok().map(Value::U64),
-        (Kind::Int32, Found::Integer(number)) => i32::try_from(*number).ok().map(Value::I32),
-        (Kind::Enum(_), Found::Integer(number)) => i32::try_from(*number).ok().map(Value::EnumNumber),
-        (Kind::Bool, Found::Truth(truth)) => Some(Value::Bool(*truth)),
-        (Kind::String, Found::Text(text)) => Some(Value::String(text.clone())),
-        (Kind::Bytes, Found::Bytes(bytes)) => Some(Value::Bytes(bytes.clone().into())),
+    let value = match (&kind, &parsed) {
+        (Kind::Message(inner), _) => return message_of(inner, parsed).map(Value::Message),
+        (Kind::Double, Parsed::Number(number)) => Some(Value::F64(*number)),
+        (Kind::Double, Parsed::Integer(number)) => Some(Value::F64(*number as f64)),
+        (Kind::Int64 | Kind::Sint64, Parsed::Integer(number)) => i64::try_from(*number).ok().map(Value::I64),
+        (Kind::Uint64, Parsed::Integer(number)) => u64::try_from(*number).ok().map(Value::U64),
+        (Kind::Int32, Parsed::Integer(number)) => i32::try_from(*number).ok().map(Value::I32),
+        (Kind::Enum(_), Parsed::Integer(number)) => i32::try_from(*number).ok().map(Value::EnumNumber),
+        (Kind::Bool, Parsed::Bool(flag)) => Some(Value::Bool(*flag)),
+        (Kind::String, Parsed::Text(text)) => Some(Value::String(text.clone())),
+        (Kind::Bytes, Parsed::Bytes(bytes)) => Some(Value::Bytes(bytes.clone().into())),
         _ => None,
     };
-    value.ok_or_else(|| wrong(format!("{}: found {found:.40?}, expected {kind:?}", field.name())))
+    value.ok_or_else(|| invalid(format!("{}: found {parsed:.40?}, expected {kind:?}", field.name())))
 }
 
 #[cfg(test)]
@@ -250,40 +252,40 @@ mod tests {
     use crate::schema::StorageAddress;
 
     fn unhex(text: &str) -> Vec<u8> {
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
+        (0..text.len()).step_by(2).map(|offset| u8::from_str_radix(&text[offset..offset + 2], 16).unwrap()).collect()
     }
 
     #[test]
-    fn all_read_and_write_the_same_bytes() {
+    fn golden_messages_are_encoded_and_decoded() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/golden/messages.json");
         let all: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
         assert!(!all.as_array().unwrap().is_empty());
         for golden in all.as_array().unwrap() {
             let kind = SCHEMA.get_message_by_name(golden["type"].as_str().unwrap()).unwrap();
             let options = DeserializeOptions::new();
-            let wanted = DynamicMessage::deserialize_with_options(kind.clone(), &golden["json"], &options).unwrap();
+            let expected = DynamicMessage::deserialize_with_options(kind.clone(), &golden["json"], &options).unwrap();
             let data = unhex(golden["message_pack"].as_str().unwrap());
             let mut written = Vec::new();
-            write_message(&mut written, &wanted).unwrap();
+            write_message(&mut written, &expected).unwrap();
             assert_eq!(written, data, "{}", golden["name"]);
-            assert_eq!(message_of(&kind, parse(&data).unwrap()).unwrap(), wanted, "{}", golden["name"]);
+            assert_eq!(message_of(&kind, parse(&data).unwrap()).unwrap(), expected, "{}", golden["name"]);
             if let Some(also) = golden["also"].as_str() {
-                assert_eq!(message_of(&kind, parse(&unhex(also)).unwrap()).unwrap(), wanted, "{}", golden["name"]);
+                assert_eq!(message_of(&kind, parse(&unhex(also)).unwrap()).unwrap(), expected, "{}", golden["name"]);
             }
             let protobuf = unhex(golden["protobuf"].as_str().unwrap());
-            assert_eq!(DynamicMessage::decode(kind, protobuf.as_slice()).unwrap(), wanted);
+            assert_eq!(DynamicMessage::decode(kind, protobuf.as_slice()).unwrap(), expected);
         }
     }
 
     #[test]
-    fn a_message_comes_back() {
+    fn message_round_trips() {
         let address = StorageAddress { key: Some("recipes/7".into()), revision: Some(42) };
         assert_eq!(decode::<StorageAddress>(&encode(&address).unwrap()).unwrap(), address);
     }
 
     #[test]
-    fn what_is_no_message_is_told_why() {
-        for (data, says) in [
+    fn malformed_data_is_rejected_with_a_reason() {
+        for (data, prefix) in [
             ("", "found 0 bytes at the end, expected 1"),
             ("c1", "found the byte 0xc1 at 0"),
             ("8080", "found 1 bytes behind the message"),
@@ -292,7 +294,7 @@ mod tests {
             (&"91".repeat(80), "found more than 64"),
         ] {
             let error = decode::<StorageAddress>(&unhex(data)).unwrap_err();
-            assert!(error.text.starts_with(says), "{error}");
+            assert!(error.text.starts_with(prefix), "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Objects: contents of any size, sent and read in pieces that go on after a cut.
+//! Objects: content of any size, transferred in chunks. A transfer resumes after a lost connection.
 use std::io::SeekFrom;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -17,49 +17,49 @@ use crate::attempts::Attempts;
 use crate::calls::Calls;
 use crate::entries::{Entry, Object};
 use crate::errors::{Error, Kind, Result};
-use crate::gateways::Line;
+use crate::gateways::Connection;
 use crate::schema::download_response::Part;
 use crate::schema::{
     ChunkReceipt, DownloadRequest, PutChunksRequest, PutChunksResponse, ReadManyRequest, StorageAddress,
 };
 use crate::tasks::{Polled, Source};
-use crate::watches::Follower;
+use crate::watches::ResponseStream;
 
 const CHUNK_BYTES: u64 = 1 << 20;
-const SILENCE: Duration = Duration::from_secs(15); // for the entry, with which a download starts
-const COMMIT_BYTES_PER_S: f64 = 20e6; // a gateway may have to read all of it once more
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(15); // for the entry, which is the first message of a download
+const COMMIT_BYTES_PER_S: f64 = 20e6; // on commit, a gateway may have to read the whole content again
 
 pub(crate) async fn upload(calls: &Calls, object: Object, mut source: impl AsyncRead + Unpin) -> Result<Entry> {
     let mut sender = ChunkSender::new(calls);
     if sender.attempts.needs_probe() {
-        calls.read(ReadManyRequest::default()).await?; // a small call leaves a frozen gateway
+        calls.read(ReadManyRequest::default()).await?; // a small request triggers failover from a frozen gateway
     }
     let mut request = object.0;
-    let mut whole = Sha256::new();
+    let mut hasher = Sha256::new();
     loop {
         let mut chunk = Vec::new();
         (&mut source).take(CHUNK_BYTES).read_to_end(&mut chunk).await?;
         if chunk.is_empty() {
             break;
         }
-        whole.update(&chunk);
+        hasher.update(&chunk);
         request.chunks.push(sender.send(chunk).await?);
     }
-    request.sha256 = Some(whole.finalize().to_vec());
+    request.sha256 = Some(hasher.finalize().to_vec());
     let size: f64 = request.chunks.iter().map(|chunk| chunk.size() as f64).sum();
-    let work = Duration::from_secs_f64(size.max(0.0) / COMMIT_BYTES_PER_S);
-    Ok(calls.change_since(request, Instant::now(), work).await?.entry.unwrap_or_default().into())
+    let processing_time = Duration::from_secs_f64(size.max(0.0) / COMMIT_BYTES_PER_S);
+    Ok(calls.change_since(request, Instant::now(), processing_time).await?.entry.unwrap_or_default().into())
 }
 
-/// Sends one chunk after the other. After a cut, only the one without a receipt goes again.
+/// Sends chunks one at a time. After a lost connection, it resends only the chunk that has no receipt.
 struct ChunkSender {
     attempts: Attempts,
-    exchange: Option<Exchange>,
+    stream: Option<UploadStream>,
 }
 
-/// Receipts come once the first chunk was sent.
-struct Exchange {
-    line: Line,
+/// One PutChunks call. The stream of receipts is opened when the first chunk is sent.
+struct UploadStream {
+    connection: Connection,
     chunks: mpsc::Sender<PutChunksRequest>,
     unsent: Option<mpsc::Receiver<PutChunksRequest>>,
     receipts: Option<Streaming<PutChunksResponse>>,
@@ -67,21 +67,21 @@ struct Exchange {
 
 impl ChunkSender {
     fn new(calls: &Calls) -> Self {
-        Self { attempts: calls.attempts(), exchange: None }
+        Self { attempts: calls.attempts(), stream: None }
     }
 
     async fn send(&mut self, data: Vec<u8>) -> Result<ChunkReceipt> {
-        self.attempts.restart(Duration::ZERO); // however long the source took
+        self.attempts.restart(Duration::ZERO); // the time spent reading the source does not count
         loop {
-            let mut exchange = match self.exchange.take() {
+            let mut stream = match self.stream.take() {
                 Some(open) => open,
-                None => Exchange::new(self.attempts.begin().await?),
+                None => UploadStream::new(self.attempts.begin().await?),
             };
-            let wait = self.attempts.transfer();
-            let sent = timeout(wait, exchange.send(data.clone())).await;
-            match sent.unwrap_or_else(|_| Err(exchange.line.silent(wait))) {
+            let wait = self.attempts.start_chunk_wait();
+            let sent = timeout(wait, stream.send(data.clone())).await;
+            match sent.unwrap_or_else(|_| Err(stream.connection.timeout_error(wait))) {
                 Ok(receipt) => {
-                    self.exchange = Some(exchange);
+                    self.stream = Some(stream);
                     return Ok(receipt);
                 }
                 Err(error) => self.attempts.failed(error, true).await?,
@@ -90,29 +90,29 @@ impl ChunkSender {
     }
 }
 
-impl Exchange {
-    fn new(line: Line) -> Self {
+impl UploadStream {
+    fn new(connection: Connection) -> Self {
         let (chunks, unsent) = mpsc::channel(1);
-        Self { line, chunks, unsent: Some(unsent), receipts: None }
+        Self { connection, chunks, unsent: Some(unsent), receipts: None }
     }
 
     async fn send(&mut self, data: Vec<u8>) -> Result<ChunkReceipt> {
         let ended = || Error::new(Kind::Unknown, "the gateway ended the upload");
         let is_sent = self.chunks.send(PutChunksRequest { data: Some(data) }).await.is_ok();
         if let Some(unsent) = self.unsent.take() {
-            self.receipts = Some(self.line.exchange(ReceiverStream::new(unsent)).await?);
+            self.receipts = Some(self.connection.bidi_streaming(ReceiverStream::new(unsent)).await?);
         }
         let receipts = self.receipts.as_mut().ok_or_else(ended)?;
-        let answer = receipts.message().await?; // where it was not sent, it says why
-        answer.filter(|_| is_sent).and_then(|one| one.receipt).ok_or_else(ended)
+        let response = receipts.message().await?; // if the chunk was not sent, this returns the reason
+        response.filter(|_| is_sent).and_then(|response| response.receipt).ok_or_else(ended)
     }
 }
 
-/// One version of an object or a value, in order. After a cut it goes on where it was.
+/// Streams one version of an object or a value. After a lost connection, it resumes at the current offset.
 struct Contents {
     attempts: Attempts,
     request: DownloadRequest,
-    stream: Option<Follower<DownloadRequest>>,
+    stream: Option<ResponseStream<DownloadRequest>>,
     has_entry: bool,
 }
 
@@ -127,15 +127,19 @@ impl Contents {
 impl Source for Contents {
     type Message = Option<Part>;
 
-    /// The entry, then data. None at the end.
+    /// Returns the entry first, then the data, and None at the end.
     async fn receive(&mut self) -> Result<Option<Part>> {
         self.attempts.restart(Duration::ZERO); // the caller's time does not count
         loop {
             let stream = match &mut self.stream {
                 Some(stream) => stream,
-                None => self.stream.insert(Follower::new(self.attempts.begin().await?, self.request.clone())),
+                None => self.stream.insert(ResponseStream::new(self.attempts.begin().await?, self.request.clone())),
             };
-            let wait = if self.has_entry { self.attempts.transfer() } else { self.attempts.patience(SILENCE) };
+            let wait = if self.has_entry {
+                self.attempts.start_chunk_wait()
+            } else {
+                self.attempts.start_response_wait(ENTRY_TIMEOUT)
+            };
             match stream.next(wait).await {
                 Ok(response) => {
                     let part = response.and_then(|response| response.part);
@@ -143,7 +147,7 @@ impl Source for Contents {
                         Some(Part::Data(data)) => {
                             self.request.offset = self.request.offset.map(|offset| offset + data.len() as i64);
                         }
-                        // Every retry starts with the entry, which is no progress.
+                        // Every retry starts with the entry, which does not count as progress.
                         Some(Part::Entry(_)) if self.has_entry => continue,
                         Some(Part::Entry(entry)) => {
                             (self.request.address, self.has_entry) = (entry.address.clone(), true)
@@ -168,65 +172,66 @@ pub(crate) async fn download(
     target: &mut (impl AsyncWrite + Unpin),
 ) -> Result<Entry> {
     let mut contents = Contents::new(calls, key, revision, 0);
-    let mut whole = Sha256::new();
+    let mut hasher = Sha256::new();
     let mut entry = Entry::from(crate::schema::Entry::default());
     while let Some(part) = contents.receive().await? {
         match part {
             Part::Entry(message) => entry = message.into(),
             Part::Data(data) => {
-                whole.update(&data);
+                hasher.update(&data);
                 target.write_all(&data).await?;
             }
         }
     }
     target.flush().await?;
-    let found = whole.finalize();
+    let digest = hasher.finalize();
     match &entry.sha256 {
-        Some(expected) if expected[..] != found[..] => {
-            Err(Error::new(Kind::Damaged, format!("{key} came damaged: its SHA-256 is {found:x}")))
+        Some(expected) if expected[..] != digest[..] => {
+            Err(Error::new(Kind::Damaged, format!("{key} was corrupted in transfer: found SHA-256 {digest:x}")))
         }
         _ => Ok(entry),
     }
 }
 
-/// Into a file, which is there as a whole at the end.
+/// Downloads into a file, which appears only once it is complete.
 pub(crate) async fn download_file(calls: &Calls, key: &str, revision: Option<i64>, path: &Path) -> Result<Entry> {
-    let name = path.file_name().ok_or_else(|| Error::new(Kind::File, format!("{}: is no file", path.display())))?;
-    let partial = Partial(path.with_file_name(format!(".{}.{:x}.part", name.display(), rand::random::<u64>())));
+    let name =
+        path.file_name().ok_or_else(|| Error::new(Kind::File, format!("{}: not a file name", path.display())))?;
+    let partial = PartialFile(path.with_file_name(format!(".{}.{:x}.part", name.display(), rand::random::<u64>())));
     let mut file = tokio::fs::File::create_new(&partial.0).await?;
     let entry = download(calls, key, revision, &mut file).await?;
     tokio::fs::rename(&partial.0, path).await?;
     Ok(entry)
 }
 
-/// Deleted where it is still there.
-struct Partial(PathBuf);
+/// A temporary file that is deleted on drop, if it still exists.
+struct PartialFile(PathBuf);
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0); // as a rule it has its name by then
+        let _ = std::fs::remove_file(&self.0); // normally it has been renamed by now
     }
 }
 
-/// One version of an object, open for reading. Whoever writes the key meanwhile changes nothing in it.
+/// One version of an object, open for reading. Later writes to the key do not affect it.
 pub struct File {
     pub entry: Entry,
     calls: Arc<Calls>,
-    at: u64,
-    held: Vec<u8>, // from `begin` on
-    begin: usize,
-    contents: Option<Polled<Contents>>, // from behind `held` on
+    position: u64,
+    buffered: Vec<u8>, // unread from `buffer_start` onwards
+    buffer_start: usize,
+    contents: Option<Polled<Contents>>, // the data that follows `buffered`
 }
 
 impl File {
     pub(crate) async fn open(calls: &Arc<Calls>, key: &str) -> Result<Self> {
         let mut contents = Contents::new(calls, key, None, 0);
         let Some(Part::Entry(entry)) = contents.receive().await? else {
-            return Err(Error::new(Kind::Damaged, format!("{key}: the gateway did not say what it is")));
+            return Err(Error::new(Kind::Damaged, format!("{key}: the download did not start with the entry")));
         };
         let calls = calls.clone();
         let contents = Some(Polled::new(contents));
-        Ok(Self { entry: entry.into(), calls, at: 0, held: Vec::new(), begin: 0, contents })
+        Ok(Self { entry: entry.into(), calls, position: 0, buffered: Vec::new(), buffer_start: 0, contents })
     }
 }
 
@@ -237,23 +242,23 @@ impl AsyncRead for File {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
         let file = self.get_mut();
-        while file.begin == file.held.len() {
-            if file.at >= file.entry.size {
+        while file.buffer_start == file.buffered.len() {
+            if file.position >= file.entry.size {
                 return Poll::Ready(Ok(()));
             }
             let contents = file.contents.get_or_insert_with(|| {
-                Polled::new(Contents::new(&file.calls, &file.entry.key, Some(file.entry.revision), file.at))
+                Polled::new(Contents::new(&file.calls, &file.entry.key, Some(file.entry.revision), file.position))
             });
             match ready!(contents.poll(context))? {
-                Some(Part::Data(data)) => (file.held, file.begin) = (data, 0),
+                Some(Part::Data(data)) => (file.buffered, file.buffer_start) = (data, 0),
                 Some(Part::Entry(_)) => {}
                 None => return Poll::Ready(Err(std::io::ErrorKind::UnexpectedEof.into())),
             }
         }
-        let size = buffer.remaining().min(file.held.len() - file.begin);
-        buffer.put_slice(&file.held[file.begin..file.begin + size]);
-        file.begin += size;
-        file.at += size as u64;
+        let size = buffer.remaining().min(file.buffered.len() - file.buffer_start);
+        buffer.put_slice(&file.buffered[file.buffer_start..file.buffer_start + size]);
+        file.buffer_start += size;
+        file.position += size as u64;
         Poll::Ready(Ok(()))
     }
 }
@@ -263,18 +268,18 @@ impl AsyncSeek for File {
         let file = self.get_mut();
         let target = match position {
             SeekFrom::Start(offset) => Some(offset),
-            SeekFrom::Current(offset) => file.at.checked_add_signed(offset),
+            SeekFrom::Current(offset) => file.position.checked_add_signed(offset),
             SeekFrom::End(offset) => file.entry.size.checked_add_signed(offset),
         };
         let target = target.ok_or(std::io::ErrorKind::InvalidInput)?;
-        if target != file.at {
-            (file.at, file.held, file.begin) = (target, Vec::new(), 0);
+        if target != file.position {
+            (file.position, file.buffered, file.buffer_start) = (target, Vec::new(), 0);
             file.contents = None;
         }
         Ok(())
     }
 
     fn poll_complete(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<u64>> {
-        Poll::Ready(Ok(self.at))
+        Poll::Ready(Ok(self.position))
     }
 }

@@ -1,4 +1,4 @@
-//! Lets writes that are on their way at the same time share a call, each with an answer of its own.
+//! Batches concurrent writes into one call. Each write still gets its own result.
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -7,115 +7,117 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use crate::errors::{Error, Kind, Result};
-use crate::gateways::Line;
+use crate::gateways::Connection;
 use crate::schema::{WriteEachRequest, WriteRequest, WriteResponse, write_result};
 
-const GATHER: Duration = Duration::from_millis(20); // that writes wait at most for the answer to others
-const WRITES_MAX: usize = 100; // in a call
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(20); // the longest that writes wait for a call in flight
+const WRITES_MAX: usize = 100; // per call
 const BYTES_MAX: usize = 1 << 20;
 
-/// Of one gateway. Who writes alone waits for nobody.
+/// The write batcher of one gateway. A write is not delayed if no others are in flight.
 #[derive(Default)]
 pub(crate) struct SharedWrites {
-    held: Mutex<Held>,
+    state: Mutex<State>,
     ended: Notify,
 }
 
 #[derive(Default)]
-struct Held {
-    waiting: Vec<Waiting>,
-    calls: usize,
-    is_due: bool, // somebody is about to send
+struct State {
+    waiting: Vec<PendingWrite>,
+    calls_in_flight: usize,
+    is_flush_scheduled: bool, // a task is about to send the waiting writes
 }
 
-struct Waiting {
+struct PendingWrite {
     request: WriteRequest,
-    line: Line,
-    within: Duration,
-    answer: oneshot::Sender<Result<WriteResponse>>,
+    connection: Connection,
+    time_limit: Duration,
+    result_sender: oneshot::Sender<Result<WriteResponse>>,
 }
 
-impl Waiting {
+impl PendingWrite {
     fn size(&self) -> usize {
         prost::Message::encoded_len(&self.request)
     }
 }
 
 impl SharedWrites {
-    /// As `Line::ask`.
+    /// Like `Connection::call`, but the write may be sent in a batch.
     pub async fn write(
         self: &Arc<Self>,
-        line: &Line,
+        connection: &Connection,
         request: WriteRequest,
-        within: Duration,
+        time_limit: Duration,
     ) -> Result<WriteResponse> {
-        let (answer, found) = oneshot::channel();
+        let (result_sender, receiver) = oneshot::channel();
         let is_first = {
-            let mut held = self.held.lock().unwrap();
-            held.waiting.push(Waiting { request, line: line.clone(), within, answer });
-            !std::mem::replace(&mut held.is_due, true)
+            let mut state = self.state.lock().unwrap();
+            state.waiting.push(PendingWrite { request, connection: connection.clone(), time_limit, result_sender });
+            !std::mem::replace(&mut state.is_flush_scheduled, true)
         };
         if is_first {
-            tokio::spawn(self.clone().send());
+            tokio::spawn(self.clone().flush());
         }
-        match timeout(within + 2 * GATHER, found).await {
-            // the call itself knows whether it was sent
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(Error::new(Kind::Unknown, "the call has ended without an answer")),
-            Err(_) => Err(line.silent(within)),
+        match timeout(time_limit + 2 * BATCH_DELAY_MAX, receiver).await {
+            // The extra time lets the call time out first: only its error shows whether the write was sent.
+            Ok(Ok(response)) => response,
+            Ok(Err(_)) => Err(Error::new(Kind::Unknown, "the call ended without a response")),
+            Err(_) => Err(connection.timeout_error(time_limit)),
         }
     }
 
-    /// All that are here once it is time.
-    async fn send(self: Arc<Self>) {
-        let is_busy = self.held.lock().unwrap().calls > 0;
+    /// Waits briefly for more writes, then sends all waiting writes in batches.
+    async fn flush(self: Arc<Self>) {
+        let is_busy = self.state.lock().unwrap().calls_in_flight > 0;
         if is_busy {
-            let _ = timeout(GATHER, self.ended.notified()).await; // however it ends, it is time
+            let _ = timeout(BATCH_DELAY_MAX, self.ended.notified()).await; // send in either case
         } else {
-            yield_now().await; // others are about to write too
+            yield_now().await; // lets other tasks queue their writes
         }
-        let mut held = self.held.lock().unwrap();
-        held.is_due = false;
-        let mut waiting = std::mem::take(&mut held.waiting).into_iter().peekable();
+        let mut state = self.state.lock().unwrap();
+        state.is_flush_scheduled = false;
+        let mut waiting = std::mem::take(&mut state.waiting).into_iter().peekable();
         while let Some(first) = waiting.next() {
             let mut size = first.size();
-            let mut group = vec![first];
-            while let Some(one) = waiting.next_if(|one| group.len() < WRITES_MAX && size + one.size() <= BYTES_MAX) {
-                size += one.size();
-                group.push(one);
+            let mut batch = vec![first];
+            while let Some(write) =
+                waiting.next_if(|write| batch.len() < WRITES_MAX && size + write.size() <= BYTES_MAX)
+            {
+                size += write.size();
+                batch.push(write);
             }
-            held.calls += 1;
-            tokio::spawn(self.clone().ask(group));
+            state.calls_in_flight += 1;
+            tokio::spawn(self.clone().send_batch(batch));
         }
     }
 
-    async fn ask(self: Arc<Self>, group: Vec<Waiting>) {
-        let line = group[group.len() - 1].line.clone();
-        let within = group.iter().map(|one| one.within).max().unwrap_or_default();
-        let (mut writes, mut answers) = (Vec::new(), Vec::new());
-        for one in group {
-            writes.push(one.request);
-            answers.push(one.answer);
+    async fn send_batch(self: Arc<Self>, batch: Vec<PendingWrite>) {
+        let connection = batch[batch.len() - 1].connection.clone();
+        let time_limit = batch.iter().map(|write| write.time_limit).max().unwrap_or_default();
+        let (mut writes, mut senders) = (Vec::new(), Vec::new());
+        for write in batch {
+            writes.push(write.request);
+            senders.push(write.result_sender);
         }
-        let found = match writes.len() {
-            1 => vec![line.ask(writes.remove(0), within).await],
-            count => match line.ask(WriteEachRequest { writes }, within).await {
-                Ok(answer) => answer.results.into_iter().map(|one| result_of(one.result)).collect(),
+        let results = match writes.len() {
+            1 => vec![connection.call(writes.remove(0), time_limit).await],
+            count => match connection.call(WriteEachRequest { writes }, time_limit).await {
+                Ok(response) => response.results.into_iter().map(|item| result_of(item.result)).collect(),
                 Err(error) => vec![Err(error); count],
             },
         };
-        self.held.lock().unwrap().calls -= 1;
+        self.state.lock().unwrap().calls_in_flight -= 1;
         self.ended.notify_one();
-        for (answer, found) in answers.into_iter().zip(found) {
-            let _ = answer.send(found); // who gave up wants none
+        for (sender, result) in senders.into_iter().zip(results) {
+            let _ = sender.send(result); // the caller may have cancelled
         }
     }
 }
 
-fn result_of(found: Option<write_result::Result>) -> Result<WriteResponse> {
-    match found {
+fn result_of(result: Option<write_result::Result>) -> Result<WriteResponse> {
+    match result {
         Some(write_result::Result::Revision(revision)) => Ok(WriteResponse { revision: Some(revision) }),
         Some(write_result::Result::Error(status)) => Err(status.into()),
-        None => Err(Error::new(Kind::Unknown, "the gateway did not say what became of it")),
+        None => Err(Error::new(Kind::Unknown, "the gateway returned no result for the write")),
     }
 }

@@ -1,20 +1,20 @@
-//! Tags of the gateway that is asked.
+//! Tags of the gateway that handles the request.
 use std::time::{Duration, SystemTime};
 
 use crate::schema::{self, process_value};
 
-/// DEVICE/TAG, with what is known of it.
+/// A tag's name (DEVICE/TAG) and metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tag {
     pub name: String,
     pub unit: String,
     pub description: String,
-    /// As in the device map, such as float32.
+    /// The data type from the device map, such as float32.
     pub kind: String,
     pub is_writable: bool,
 }
 
-/// What a tag has.
+/// The value of a tag.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     Truth(bool),
@@ -40,41 +40,41 @@ values! {bool => Truth, i32 => Integer, i64 => Integer, u64 => Unsigned, f64 => 
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
-    /// Empty for a gap in a history: nothing is known of any tag until the next reading.
+    /// The tag's name. Empty for a gap in a history: no tag has a known value until the next reading.
     pub tag: String,
     pub value: Option<Value>,
-    /// Such as "good" or "bad/comm-lost".
+    /// The quality, such as "good" or "bad/comm-lost".
     pub quality: String,
     pub time: Option<SystemTime>,
 }
 
 impl Reading {
-    /// Whether the value can be relied on.
+    /// Returns whether the quality is good.
     pub fn is_good(&self) -> bool {
         self.quality.split('/').next() == Some("good")
     }
 }
 
-/// What a subscription tells.
+/// An update from a subscription.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TagUpdate {
     pub readings: Vec<Reading>,
-    /// Whether the gateway's values arrive. If not, none of those told before is live.
+    /// Whether the gateway's values are arriving. If false, all readings received earlier are stale.
     pub is_live: bool,
 }
 
-/// What to read of the past.
+/// A request for recorded values.
 #[derive(Clone, Debug)]
 pub struct History {
     pub tags: Vec<String>,
     pub begin: SystemTime,
-    /// None: now.
+    /// The end of the period. None means now.
     pub end: Option<SystemTime>,
-    /// A value for each such span, such as its `mean`. None: all values.
+    /// An interval and an aggregate such as `mean`, to get one value per interval. None returns all values.
     pub every: Option<(Duration, String)>,
 }
 
-/// What became of a command.
+/// The outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CommandResult {
     pub id: String,
@@ -98,14 +98,14 @@ impl From<schema::TagDescription> for Tag {
 impl From<schema::TagReading> for Reading {
     fn from(reading: schema::TagReading) -> Self {
         use process_value::Kind;
-        let value = reading.value.and_then(|one| one.kind).map(|kind| match kind {
-            Kind::Truth(one) => Value::Truth(one),
-            Kind::Integer(one) => Value::Integer(one),
-            Kind::UnsignedInteger(one) => Value::Unsigned(one),
-            Kind::Number(one) => Value::Number(one),
-            Kind::Text(one) => Value::Text(one),
-            Kind::Data(one) => Value::Data(one),
-            Kind::Json(one) => Value::Json(one),
+        let value = reading.value.and_then(|value| value.kind).map(|kind| match kind {
+            Kind::Truth(value) => Value::Truth(value),
+            Kind::Integer(value) => Value::Integer(value),
+            Kind::UnsignedInteger(value) => Value::Unsigned(value),
+            Kind::Number(value) => Value::Number(value),
+            Kind::Text(value) => Value::Text(value),
+            Kind::Data(value) => Value::Data(value),
+            Kind::Json(value) => Value::Json(value),
         });
         Self {
             tag: reading.tag.unwrap_or_default(),
@@ -121,13 +121,13 @@ impl From<Value> for schema::ProcessValue {
         use process_value::Kind;
         Self {
             kind: Some(match value {
-                Value::Truth(one) => Kind::Truth(one),
-                Value::Integer(one) => Kind::Integer(one),
-                Value::Unsigned(one) => Kind::UnsignedInteger(one),
-                Value::Number(one) => Kind::Number(one),
-                Value::Text(one) => Kind::Text(one),
-                Value::Data(one) => Kind::Data(one),
-                Value::Json(one) => Kind::Json(one),
+                Value::Truth(value) => Kind::Truth(value),
+                Value::Integer(value) => Kind::Integer(value),
+                Value::Unsigned(value) => Kind::UnsignedInteger(value),
+                Value::Number(value) => Kind::Number(value),
+                Value::Text(value) => Kind::Text(value),
+                Value::Data(value) => Kind::Data(value),
+                Value::Json(value) => Kind::Json(value),
             }),
         }
     }

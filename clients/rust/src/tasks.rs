@@ -1,4 +1,4 @@
-//! Turns async functions into something that `Stream` and `AsyncRead` can poll.
+//! Adapters that let `Stream` and `AsyncRead` implementations poll async functions.
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -8,7 +8,7 @@ use crate::errors::{Error, Kind, Result};
 
 /// A spawned future that is aborted when this is dropped.
 ///
-/// Unlike a stored future, it keeps running while its owner is not polled, so it cannot hold up another call's login.
+/// Unlike a stored future, it keeps running while its owner is not polled, so it cannot block another call's login.
 pub(crate) struct Task<T>(JoinHandle<T>);
 
 impl<T: Send + 'static> Task<T> {
@@ -38,7 +38,7 @@ fn shut_down() -> Error {
     Error::new(Kind::Invalid, "the runtime has shut down")
 }
 
-/// Something that receives one message after another.
+/// An asynchronous source of messages.
 pub(crate) trait Source: Send + 'static {
     type Message: Send + 'static;
     fn receive(&mut self) -> impl Future<Output = Result<Self::Message>> + Send;

@@ -1,4 +1,4 @@
-//! Tokens of an application: one at a time, renewed before it ends.
+//! The application's access token, which is cached and renewed before it expires.
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -6,65 +6,71 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::errors::{Error, Kind, Result};
-use crate::gateways::{Gateway, Line};
+use crate::gateways::{Connection, Gateway};
 use crate::schema::GetTokenRequest;
 
-const RENEW_AT: f64 = 0.8; // of its life
+const RENEW_AT: f64 = 0.8; // fraction of the token's lifetime
 
 pub(crate) struct Tokens {
     request: Option<GetTokenRequest>,
-    held: Mutex<Option<Token>>,
+    cached: Mutex<Option<Token>>,
 }
 
 struct Token {
     text: String,
-    renew: Instant,
-    ends: Instant,
+    renew_at: Instant,
+    expires_at: Instant,
 }
 
 impl Tokens {
     pub fn new(application: &str, secret: &str) -> Self {
         let request = GetTokenRequest { id: Some(application.to_owned()), secret: Some(secret.to_owned()) };
-        Self { request: (!application.is_empty()).then_some(request), held: Mutex::new(None) }
+        Self { request: (!application.is_empty()).then_some(request), cached: Mutex::new(None) }
     }
 
-    /// The token for a call; empty if the gateways need none. Logging in takes at most `within`.
-    pub async fn get(&self, gateway: &Gateway, channel: &Channel, within: Duration) -> Result<String> {
+    /// Returns the token for a call, or an empty string without credentials. Logging in takes at most `time_limit`.
+    pub async fn get(&self, gateway: &Gateway, channel: &Channel, time_limit: Duration) -> Result<String> {
         let Some(request) = &self.request else { return Ok(String::new()) };
-        if let Some(token) = self.before(|token| token.renew) {
+        if let Some(token) = self.cached_before(|token| token.renew_at) {
             return Ok(token);
         }
-        let (line, end) = (Line::new(gateway, channel.clone(), String::new()), Instant::now() + within);
-        let _login = match (gateway.login.try_lock(), self.before(|token| token.ends)) {
+        let (connection, end) = (Connection::new(gateway, channel.clone(), String::new()), Instant::now() + time_limit);
+        let _login = match (gateway.login.try_lock(), self.cached_before(|token| token.expires_at)) {
             (Ok(login), _) => login,
             (Err(_), Some(token)) => return Ok(token), // another call is renewing it
-            (Err(_), None) => timeout(within, gateway.login.lock()).await.map_err(|_| line.silent(within))?,
+            (Err(_), None) => {
+                timeout(time_limit, gateway.login.lock()).await.map_err(|_| connection.timeout_error(time_limit))?
+            }
         };
-        if let Some(token) = self.before(|token| token.renew) {
+        if let Some(token) = self.cached_before(|token| token.renew_at) {
             return Ok(token);
         }
-        let begun = Instant::now();
-        match line.ask(request.clone(), end.saturating_duration_since(begun)).await {
-            Ok(answer) => {
-                let text = answer.token.unwrap_or_default();
-                let life = Duration::try_from(answer.expires_in.unwrap_or_default())
-                    .map_err(|_| Error::new(Kind::Denied, "the gateway gave a token that has ended"))?;
-                let token = Token { text: text.clone(), renew: begun + life.mul_f64(RENEW_AT), ends: begun + life };
-                *self.held.lock().unwrap() = Some(token);
+        let started = Instant::now();
+        match connection.call(request.clone(), end.saturating_duration_since(started)).await {
+            Ok(response) => {
+                let text = response.token.unwrap_or_default();
+                let lifetime = Duration::try_from(response.expires_in.unwrap_or_default())
+                    .map_err(|_| Error::new(Kind::Denied, "the gateway issued a token that has already expired"))?;
+                let token = Token {
+                    text: text.clone(),
+                    renew_at: started + lifetime.mul_f64(RENEW_AT),
+                    expires_at: started + lifetime,
+                };
+                *self.cached.lock().unwrap() = Some(token);
                 Ok(text)
             }
-            Err(error) => self.before(|token| token.ends).filter(|_| error.is_passing()).ok_or(error),
+            Err(error) => self.cached_before(|token| token.expires_at).filter(|_| error.is_transient()).ok_or(error),
         }
     }
 
-    /// The token, unless that moment of its life has passed.
-    fn before(&self, moment: fn(&Token) -> Instant) -> Option<String> {
-        let held = self.held.lock().unwrap();
-        held.as_ref().filter(|token| Instant::now() < moment(token)).map(|token| token.text.clone())
+    /// Returns the cached token, unless the deadline that `deadline` selects has passed.
+    fn cached_before(&self, deadline: fn(&Token) -> Instant) -> Option<String> {
+        let cached = self.cached.lock().unwrap();
+        cached.as_ref().filter(|token| Instant::now() < deadline(token)).map(|token| token.text.clone())
     }
 
-    /// Drops a token that a gateway did not accept.
-    pub fn forget(&self, token: &str) {
-        self.held.lock().unwrap().take_if(|held| held.text == token);
+    /// Discards a token that a gateway has rejected.
+    pub fn discard(&self, token: &str) {
+        self.cached.lock().unwrap().take_if(|cached| cached.text == token);
     }
 }

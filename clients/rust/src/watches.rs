@@ -1,4 +1,4 @@
-//! Watches that go on at another gateway, and miss nothing.
+//! Watches, which resume on another gateway without missing a change.
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -13,28 +13,28 @@ use crate::attempts::Attempts;
 use crate::calls::Calls;
 use crate::entries::Entry;
 use crate::errors::{Error, Kind, Result};
-use crate::gateways::Line;
+use crate::gateways::Connection;
 use crate::schema::{Method, WatchRequest, WatchResponse};
 use crate::tasks::{Polled, Source};
 
-const HEARTBEAT: Duration = Duration::from_secs(2); // between two messages of an idle watch
-const SILENCE: Duration = Duration::from_secs(6); // until another gateway is asked
+const HEARTBEAT: Duration = Duration::from_secs(2); // the interval between messages of an idle watch
+const IDLE_TIMEOUT: Duration = Duration::from_secs(6); // before the client tries another gateway
 
 /// A key that was written or deleted.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     pub key: String,
     pub revision: i64,
-    /// None where the key was deleted.
+    /// None if the key was deleted.
     pub entry: Option<Entry>,
 }
 
-/// The changes of keys. After an `Unavailable` it can be asked again, and still misses nothing.
+/// A stream of changes to keys. After `Unavailable`, call `next` again: no change is missed.
 ///
 /// As a [`Stream`] it continues after `Unavailable` too, and ends after any other error.
 pub struct Watch {
     responses: Polled<Responses>,
-    waiting: VecDeque<Change>,
+    pending: VecDeque<Change>,
     delivered: i64,
     received: i64,
     has_failed: bool,
@@ -47,8 +47,8 @@ impl Watch {
         let first = responses.receive().await?;
         let delivered = before.filter(|_| !first.changes.is_empty()).unwrap_or(first.revision());
         let responses = Polled::new(responses);
-        let mut watch = Self { responses, waiting: VecDeque::new(), delivered, received: 0, has_failed: false };
-        watch.keep(first);
+        let mut watch = Self { responses, pending: VecDeque::new(), delivered, received: 0, has_failed: false };
+        watch.enqueue(first);
         Ok(watch)
     }
 
@@ -57,26 +57,26 @@ impl Watch {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// All changes up to this revision were delivered: a program that starts again watches from the next one.
+    /// Returns the revision up to which all changes were delivered. After a restart, watch from the next revision.
     pub fn revision(&self) -> i64 {
         self.delivered
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Change>> {
         loop {
-            if let Some(change) = self.waiting.pop_front() {
+            if let Some(change) = self.pending.pop_front() {
                 return Poll::Ready(Ok(change));
             }
             self.delivered = self.received;
             let response = ready!(self.responses.poll(context))?;
-            self.keep(response);
+            self.enqueue(response);
         }
     }
 
-    fn keep(&mut self, response: WatchResponse) {
+    fn enqueue(&mut self, response: WatchResponse) {
         let revision = response.revision();
         self.received = revision;
-        self.waiting.extend(response.changes.into_iter().map(|change| {
+        self.pending.extend(response.changes.into_iter().map(|change| {
             let is_deleted = change.is_deleted();
             let entry = Entry::from(change.entry.unwrap_or_default());
             Change { key: entry.key.clone(), revision, entry: (!is_deleted).then_some(entry) }
@@ -92,16 +92,16 @@ impl Stream for Watch {
             return Poll::Ready(None);
         }
         let change = ready!(self.poll(context));
-        self.has_failed = change.as_ref().is_err_and(|error| !error.is_passing());
+        self.has_failed = change.as_ref().is_err_and(|error| !error.is_transient());
         Poll::Ready(Some(change))
     }
 }
 
-/// Whole revisions and heartbeats, from whichever gateway answers.
+/// Receives complete revisions and heartbeats from whichever gateway responds.
 struct Responses {
     attempts: Attempts,
     request: WatchRequest,
-    stream: Option<Follower<WatchRequest>>,
+    stream: Option<ResponseStream<WatchRequest>>,
 }
 
 impl Source for Responses {
@@ -110,17 +110,17 @@ impl Source for Responses {
     async fn receive(&mut self) -> Result<WatchResponse> {
         let mut is_open = self.stream.is_some();
         self.attempts.restart(if is_open { HEARTBEAT } else { Duration::ZERO }); // the caller's time does not count
-        // A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+        // A gateway that has lost the store opens a watch and then fails it, so reopening does not count as progress.
         let mut opening_counts = true;
-        let mut parts = Vec::new(); // of a revision with many changes, which is delivered whole
+        let mut parts = Vec::new(); // the changes of a large revision, which are delivered together
         loop {
             let stream = match &mut self.stream {
                 Some(stream) => stream,
-                None => self.stream.insert(Follower::new(self.attempts.begin().await?, self.request.clone())),
+                None => self.stream.insert(ResponseStream::new(self.attempts.begin().await?, self.request.clone())),
             };
-            let mut wait = self.attempts.patience(SILENCE);
-            if is_open && wait < SILENCE {
-                wait = self.attempts.expect(SILENCE.min(wait.max(Duration::from_secs(1)) + HEARTBEAT));
+            let mut wait = self.attempts.start_response_wait(IDLE_TIMEOUT);
+            if is_open && wait < IDLE_TIMEOUT {
+                wait = self.attempts.start_wait(IDLE_TIMEOUT.min(wait.max(Duration::from_secs(1)) + HEARTBEAT));
             }
             match stream.next(wait).await {
                 Ok(Some(mut response)) => {
@@ -137,7 +137,7 @@ impl Source for Responses {
                     }
                 }
                 ended => {
-                    (self.stream, is_open, opening_counts) = (None, false, self.attempts.is_silent());
+                    (self.stream, is_open, opening_counts) = (None, false, self.attempts.has_wait_expired());
                     parts.clear();
                     let unexplained = || Error::new(Kind::Unknown, "the gateway ended the watch");
                     self.attempts.failed(ended.err().unwrap_or_else(unexplained), true).await?;
@@ -148,29 +148,29 @@ impl Source for Responses {
 }
 
 /// A stream of responses from one gateway.
-pub(crate) struct Follower<M: Method> {
-    pub line: Line,
+pub(crate) struct ResponseStream<M: Method> {
+    pub connection: Connection,
     request: Option<M>,
-    stream: Option<Streaming<M::Answer>>,
+    stream: Option<Streaming<M::Response>>,
 }
 
-impl<M: Method> Follower<M> {
-    pub fn new(line: Line, request: M) -> Self {
-        Self { line, request: Some(request), stream: None }
+impl<M: Method> ResponseStream<M> {
+    pub fn new(connection: Connection, request: M) -> Self {
+        Self { connection, request: Some(request), stream: None }
     }
 
-    /// As `receive`, but waits at most this long.
-    pub async fn next(&mut self, within: Duration) -> Result<Option<M::Answer>> {
-        match timeout(within, self.receive()).await {
-            Ok(found) => found,
-            Err(_) => Err(self.line.silent(within)),
+    /// Like `receive`, with a timeout.
+    pub async fn next(&mut self, time_limit: Duration) -> Result<Option<M::Response>> {
+        match timeout(time_limit, self.receive()).await {
+            Ok(result) => result,
+            Err(_) => Err(self.connection.timeout_error(time_limit)),
         }
     }
 
-    /// None at the end.
-    pub async fn receive(&mut self) -> Result<Option<M::Answer>> {
+    /// Returns the next response, or None at the end.
+    pub async fn receive(&mut self) -> Result<Option<M::Response>> {
         if let Some(request) = self.request.clone() {
-            self.stream = Some(self.line.follow(request).await?);
+            self.stream = Some(self.connection.server_streaming(request).await?);
             self.request = None;
         }
         match &mut self.stream {

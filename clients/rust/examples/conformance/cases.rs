@@ -1,4 +1,4 @@
-//! One case: its keys are under a name of their own, and steps can use what others gave.
+//! Runs one case. Its keys have a unique prefix, and a step can use the results of earlier steps.
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -22,39 +22,39 @@ impl Case {
         Self { client, options, addresses, lease: None, watches: Vec::new(), base, kept: HashMap::new() }
     }
 
-    /// What went wrong; empty where nothing did.
+    /// Runs the steps. Returns a description of the first failure, or an empty string if all pass.
     pub async fn run(&mut self, steps: &Value) -> String {
-        for (at, step) in steps.as_array().unwrap().iter().enumerate() {
-            let fault = self.step(&self.filled(step)).await;
-            if !fault.is_empty() {
-                return format!("step {}, {}: {fault}", at + 1, step["do"]);
+        for (index, step) in steps.as_array().unwrap().iter().enumerate() {
+            let failure = self.step(&self.substitute(step)).await;
+            if !failure.is_empty() {
+                return format!("step {}, {}: {failure}", index + 1, step["do"]);
             }
         }
         String::new()
     }
 
-    /// With BASE, KEPT and integers in text form replaced.
-    fn filled(&self, part: &Value) -> Value {
+    /// Replaces BASE, KEPT and integers in text form.
+    fn substitute(&self, part: &Value) -> Value {
         match part {
             Value::String(text) => match text.strip_prefix("KEPT ") {
                 Some(name) => self.kept[name].clone(),
                 None => text.replace("BASE", &self.base).into(),
             },
-            Value::Array(items) => items.iter().map(|one| self.filled(one)).collect(),
+            Value::Array(items) => items.iter().map(|item| self.substitute(item)).collect(),
             Value::Object(fields) if fields.contains_key("integer") => {
                 fields["integer"].as_str().unwrap().parse::<i64>().unwrap().into()
             }
             Value::Object(fields) => {
-                fields.iter().map(|(name, one)| (name.clone(), self.filled(one))).collect::<Map<_, _>>().into()
+                fields.iter().map(|(name, item)| (name.clone(), self.substitute(item))).collect::<Map<_, _>>().into()
             }
             _ => part.clone(),
         }
     }
 
     async fn step(&mut self, step: &Value) -> String {
-        let found = self.execute(step["do"].as_str().unwrap(), &step["with"]).await;
-        match (found, step["fails"].as_str()) {
-            (Err(error), Some(wanted)) if kind_of(wanted) == error.kind => {
+        let actual = self.execute(step["do"].as_str().unwrap(), &step["with"]).await;
+        match (actual, step["fails"].as_str()) {
+            (Err(error), Some(expected)) if kind_of(expected) == error.kind => {
                 let field = step["field"].as_str().unwrap_or(&error.field);
                 if field == error.field {
                     String::new()
@@ -63,12 +63,12 @@ impl Case {
                 }
             }
             (Err(error), _) => format!("{:?}: {error}", error.kind),
-            (Ok(found), Some(wanted)) => format!("found {found}, expected it to fail with {wanted}"),
-            (Ok(found), None) => {
+            (Ok(actual), Some(expected)) => format!("found {actual}, expected it to fail with {expected}"),
+            (Ok(actual), None) => {
                 if let Some(name) = step["keep"].as_str() {
-                    self.kept.insert(name.to_owned(), found.clone());
+                    self.kept.insert(name.to_owned(), actual.clone());
                 }
-                step.get("gives").map_or_else(String::new, |wanted| difference(&found, wanted, "answer"))
+                step.get("gives").map_or_else(String::new, |expected| difference(&actual, expected, "answer"))
             }
         }
     }
@@ -86,30 +86,30 @@ const KINDS: [(&str, Kind); 8] = [
 ];
 
 fn kind_of(name: &str) -> Kind {
-    KINDS.iter().find(|one| one.0 == name).expect("this runner knows all errors").1
+    KINDS.iter().find(|item| item.0 == name).expect("the case names a known error kind").1
 }
 
 pub fn name_of(kind: Kind) -> &'static str {
-    KINDS.iter().find(|one| one.1 == kind).map_or("another error", |one| one.0)
+    KINDS.iter().find(|item| item.1 == kind).map_or("another error", |item| item.0)
 }
 
-/// What is not as the case wants it. It may have more than that.
-fn difference(found: &Value, wanted: &Value, place: &str) -> String {
-    let inner: Vec<String> = match (found, wanted) {
-        (Value::Object(found), Value::Object(wanted)) if place != "answer.labels" => wanted
+/// Describes the first mismatch, or returns an empty string. `actual` may have additional fields.
+fn difference(actual: &Value, expected: &Value, path: &str) -> String {
+    let inner: Vec<String> = match (actual, expected) {
+        (Value::Object(actual), Value::Object(expected)) if path != "answer.labels" => expected
             .iter()
-            .map(|(name, one)| difference(found.get(name).unwrap_or(&Value::Null), one, &format!("{place}.{name}")))
+            .map(|(name, value)| difference(actual.get(name).unwrap_or(&Value::Null), value, &format!("{path}.{name}")))
             .collect(),
-        (Value::Array(found), Value::Array(wanted)) if found.len() == wanted.len() => {
-            let pairs = found.iter().zip(wanted).enumerate();
-            pairs.map(|(at, (found, wanted))| difference(found, wanted, &format!("{place}[{at}]"))).collect()
+        (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
+            let pairs = actual.iter().zip(expected).enumerate();
+            pairs.map(|(index, (actual, expected))| difference(actual, expected, &format!("{path}[{index}]"))).collect()
         }
-        _ if found == wanted || (found.is_f64() || wanted.is_f64()) && found.as_f64() == wanted.as_f64() => {
+        _ if actual == expected || (actual.is_f64() || expected.is_f64()) && actual.as_f64() == expected.as_f64() => {
             return String::new();
         }
-        _ => return format!("{place}: found {found:.200}, expected {wanted:.200}"),
+        _ => return format!("{path}: found {actual:.200}, expected {expected:.200}"),
     };
-    inner.into_iter().find(|fault| !fault.is_empty()).unwrap_or_default()
+    inner.into_iter().find(|failure| !failure.is_empty()).unwrap_or_default()
 }
 
-pub type Found = Result<Value, Error>;
+pub type StepResult = Result<Value, Error>;

@@ -1,4 +1,4 @@
-//! What steps can do.
+//! The operations that a step can execute.
 use std::io::SeekFrom;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio_stream::StreamExt;
 
-use crate::cases::{Case, Found, name_of};
+use crate::cases::{Case, StepResult, name_of};
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -21,115 +21,115 @@ fn texts(value: &Value) -> Vec<&str> {
 }
 
 fn hex(data: &[u8]) -> String {
-    data.iter().map(|one| format!("{one:02x}")).collect()
+    data.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl Case {
-    pub async fn execute(&mut self, what: &str, with: &Value) -> Found {
+    pub async fn execute(&mut self, operation: &str, arguments: &Value) -> StepResult {
         let client = self.client.clone();
-        let (key, prefix) = (text(&with["key"]), text(&with["prefix"]));
-        Ok(match what {
+        let (key, prefix) = (text(&arguments["key"]), text(&arguments["prefix"]));
+        Ok(match operation {
             "get_in" => {
-                let secret = text(&with["secret"]).to_owned();
+                let secret = text(&arguments["secret"]).to_owned();
                 let options = edge_gateway::Options { secret, ..self.options.clone() };
-                shown(Client::new(self.addresses.clone(), options)?.read("any").await?)
+                entry_to_json(Client::new(self.addresses.clone(), options)?.read("any").await?)
             }
-            "read" if with["may_be_old"] == true => shown(client.may_be_old().read(key).await?),
-            "read" => shown(client.read(key).await?),
+            "read" if arguments["may_be_old"] == true => entry_to_json(client.may_be_old().read(key).await?),
+            "read" => entry_to_json(client.read(key).await?),
             "read_many" => {
-                let entries = client.read_many(&texts(&with["keys"])).await?.into_iter();
-                entries.map(|entry| entry.map_or(Value::Null, shown)).collect()
+                let entries = client.read_many(&texts(&arguments["keys"])).await?.into_iter();
+                entries.map(|entry| entry.map_or(Value::Null, entry_to_json)).collect()
             }
-            "list" if with["keys_only"] == true => shown_all(client.list_keys(prefix).all().await?),
-            "list" => shown_all(client.list(prefix).all().await?),
+            "list" if arguments["keys_only"] == true => entries_to_json(client.list_keys(prefix).all().await?),
+            "list" => entries_to_json(client.list(prefix).all().await?),
             "count" => client.list(prefix).collect::<Result<Vec<_>, _>>().await?.len().into(),
             "list_all" => summary(client.list_all(prefix).await?),
             "client" => {
-                let timeout = Duration::from_secs_f64(with["timeout_s"].as_f64().unwrap());
-                let addresses = self.addresses.iter().take(with["gateways"].as_u64().unwrap() as usize);
+                let timeout = Duration::from_secs_f64(arguments["timeout_s"].as_f64().unwrap());
+                let addresses = self.addresses.iter().take(arguments["gateways"].as_u64().unwrap() as usize);
                 self.client = Client::new(addresses, edge_gateway::Options { timeout, ..self.options.clone() })?;
                 Value::Null
             }
             "fault" => {
-                println!("{}", json!({"request": with}));
+                println!("{}", json!({"request": arguments}));
                 tokio::task::block_in_place(|| std::io::stdin().read_line(&mut String::new()))?;
                 Value::Null
             }
             "sleep" => {
-                tokio::time::sleep(Duration::from_secs_f64(with["seconds"].as_f64().unwrap())).await;
+                tokio::time::sleep(Duration::from_secs_f64(arguments["seconds"].as_f64().unwrap())).await;
                 Value::Null
             }
             "write_large" => {
-                client.write(Write::new(key, vec![0; with["size"].as_u64().unwrap() as usize])).await?.into()
+                client.write(Write::new(key, vec![0; arguments["size"].as_u64().unwrap() as usize])).await?.into()
             }
             "query" | "query_all" => {
                 let query = Query {
                     prefix: prefix.to_owned(),
-                    filter: Some(filter_of(&with["where"])),
-                    sort: texts(&with["sort"]).into_iter().map(str::to_owned).collect(),
-                    min_revision: with["min_revision"].as_i64(),
-                    page_size: with["page_size"].as_i64().map(|size| size as i32),
+                    filter: Some(filter_of(&arguments["where"])),
+                    sort: texts(&arguments["sort"]).into_iter().map(str::to_owned).collect(),
+                    min_revision: arguments["min_revision"].as_i64(),
+                    page_size: arguments["page_size"].as_i64().map(|size| size as i32),
                 };
-                if what == "query" {
-                    shown_all(client.query(query).all().await?)
+                if operation == "query" {
+                    entries_to_json(client.query(query).all().await?)
                 } else {
                     summary(client.query_all(query).await?)
                 }
             }
-            "write" => client.write(write_of(with)).await?.into(),
+            "write" => client.write(write_of(arguments)).await?.into(),
             "write_many" => {
-                let writes = with["writes"].as_array().unwrap().iter().map(write_of).collect();
+                let writes = arguments["writes"].as_array().unwrap().iter().map(write_of).collect();
                 client.write_many(writes).await?.into()
             }
             "write_each" => {
-                let writes: Vec<_> = with["writes"].as_array().unwrap().iter().map(write_of).collect();
+                let writes: Vec<_> = arguments["writes"].as_array().unwrap().iter().map(write_of).collect();
                 let tasks: Vec<_> =
                     writes.into_iter().map(|write| tokio::spawn(write_with(client.clone(), write))).collect();
-                let mut found = Vec::new();
+                let mut outcomes = Vec::new();
                 for task in tasks {
-                    found.push(task.await.unwrap());
+                    outcomes.push(task.await.unwrap());
                 }
-                found.into()
+                outcomes.into()
             }
             "fill" => {
-                let numbers: Vec<_> = (0..with["count"].as_i64().unwrap()).collect();
-                for some in numbers.chunks(100) {
-                    let writes = some.iter().map(|number| Write::new(format!("{prefix}{number:06}"), "x")).collect();
+                let numbers: Vec<_> = (0..arguments["count"].as_i64().unwrap()).collect();
+                for batch in numbers.chunks(100) {
+                    let writes = batch.iter().map(|number| Write::new(format!("{prefix}{number:06}"), "x")).collect();
                     client.write_many(writes).await?;
                 }
                 Value::Null
             }
-            "delete" => match with["if_revision"].as_i64() {
+            "delete" => match arguments["if_revision"].as_i64() {
                 Some(revision) => client.delete_if(key, revision).await?.into(),
                 None => client.delete(key).await?.into(),
             },
-            "delete_many" => client.delete_many(&texts(&with["keys"])).await?.into(),
+            "delete_many" => client.delete_many(&texts(&arguments["keys"])).await?.into(),
             "transact" => {
-                let conditions = with["conditions"].as_array().unwrap().iter().map(condition_of).collect();
-                let [then, otherwise] = ["then", "otherwise"].map(|name| operations_of(&with[name]));
+                let conditions = arguments["conditions"].as_array().unwrap().iter().map(condition_of).collect();
+                let [then, otherwise] = ["then", "otherwise"].map(|name| operations_of(&arguments[name]));
                 client.transact(conditions, then, otherwise).await?.into()
             }
-            "add" => self.add(key, with["times"].as_i64().unwrap()).await?,
+            "add" => self.add(key, arguments["times"].as_i64().unwrap()).await?,
             "watch" | "watch_after" => {
-                let after = with["listing"]["revision"].as_i64().map(|revision| revision + 1);
-                self.watches.push(match after.or(with["from_revision"].as_i64()) {
+                let after = arguments["listing"]["revision"].as_i64().map(|revision| revision + 1);
+                self.watches.push(match after.or(arguments["from_revision"].as_i64()) {
                     Some(revision) => client.watch_from(revision, &[prefix]).await?,
                     None => client.watch(&[prefix]).await?,
                 });
                 (self.watches.len() - 1).into()
             }
             "next" => {
-                let watch = &mut self.watches[with["watch"].as_u64().unwrap() as usize];
-                let mut found = Vec::new();
-                for _ in 0..with["count"].as_i64().unwrap() {
+                let watch = &mut self.watches[arguments["watch"].as_u64().unwrap() as usize];
+                let mut changes = Vec::new();
+                for _ in 0..arguments["count"].as_i64().unwrap() {
                     let change = watch.next().await?;
                     let value = change.entry.map(|entry| entry.text());
-                    found.push(json!({"key": change.key, "revision": change.revision, "value": value}));
+                    changes.push(json!({"key": change.key, "revision": change.revision, "value": value}));
                 }
-                found.into()
+                changes.into()
             }
             "lease" => {
-                let lease = client.lease(Duration::from_secs(with["seconds"].as_u64().unwrap())).await?;
+                let lease = client.lease(Duration::from_secs(arguments["seconds"].as_u64().unwrap())).await?;
                 self.lease.insert(lease).id.into()
             }
             "check_lease" => self.lease.as_ref().unwrap().check().map(|()| true)?.into(),
@@ -140,7 +140,9 @@ impl Case {
                 }
                 Value::Null
             }
-            "upload" => shown(client.upload(object_of(with), content_of(&with["content"]).as_slice()).await?),
+            "upload" => {
+                entry_to_json(client.upload(object_of(arguments), content_of(&arguments["content"]).as_slice()).await?)
+            }
             "download" => {
                 let mut data = Vec::new();
                 let entry = client.download(key, &mut data).await?;
@@ -148,58 +150,60 @@ impl Case {
             }
             "open_at" => {
                 let mut file = client.open(key).await?;
-                file.seek(SeekFrom::Start(with["offset"].as_u64().unwrap())).await?;
+                file.seek(SeekFrom::Start(arguments["offset"].as_u64().unwrap())).await?;
                 let mut data = Vec::new();
-                file.take(with["size"].as_u64().unwrap()).read_to_end(&mut data).await?;
+                file.take(arguments["size"].as_u64().unwrap()).read_to_end(&mut data).await?;
                 hex(&data).into()
             }
-            "versions" => shown_all(client.versions(key).await?),
+            "versions" => entries_to_json(client.versions(key).await?),
             "tags" => {
-                let tags = client.tags(&[text(&with["match"])]).all().await?.into_iter();
+                let tags = client.tags(&[text(&arguments["match"])]).all().await?.into_iter();
                 tags.map(|tag| json!({"name": tag.name, "unit": tag.unit, "is_writable": tag.is_writable})).collect()
             }
-            "read_tags" => client.read_tags(&texts(&with["tags"])).await?.iter().map(shown_reading).collect(),
+            "read_tags" => client.read_tags(&texts(&arguments["tags"])).await?.iter().map(reading_to_json).collect(),
             "command" => {
-                let value = match with["value"].as_i64() {
+                let value = match arguments["value"].as_i64() {
                     Some(number) => TagValue::Integer(number),
-                    None => TagValue::Number(with["value"].as_f64().unwrap()),
+                    None => TagValue::Number(arguments["value"].as_f64().unwrap()),
                 };
-                let result = client.command(text(&with["tag"]), value).await?;
+                let result = client.command(text(&arguments["tag"]), value).await?;
                 json!({"state": result.state, "reason": result.reason})
             }
             "await_tag" => {
-                let mut updates = client.subscribe_tags(&[text(&with["tag"])]).await?;
+                let mut updates = client.subscribe_tags(&[text(&arguments["tag"])]).await?;
                 while let Some(update) = updates.next().await? {
-                    let mut readings = update.readings.iter().map(shown_reading);
-                    if let Some(found) = readings.find(|one| one["value"].as_f64() == with["value"].as_f64()) {
-                        return Ok(found);
+                    let mut readings = update.readings.iter().map(reading_to_json);
+                    if let Some(reading) =
+                        readings.find(|reading| reading["value"].as_f64() == arguments["value"].as_f64())
+                    {
+                        return Ok(reading);
                     }
                 }
                 Value::Null
             }
             "await_history" => loop {
                 let begin = SystemTime::now() - Duration::from_secs(3600);
-                let history = History { tags: vec![text(&with["tag"]).to_owned()], begin, end: None, every: None };
+                let history = History { tags: vec![text(&arguments["tag"]).to_owned()], begin, end: None, every: None };
                 let (mut readings, mut count) = (client.history(history).await?, 0);
                 while let Some(reading) = readings.next().await? {
                     count += i64::from(reading.is_good());
                 }
-                if count >= with["count"].as_i64().unwrap() {
+                if count >= arguments["count"].as_i64().unwrap() {
                     break true.into();
                 }
                 tokio::time::sleep(Duration::from_millis(200)).await;
             },
-            _ => panic!("this runner cannot do {what}"),
+            _ => panic!("unknown operation {operation}"),
         })
     }
 
-    /// Count up by compare-and-set; the last number.
-    async fn add(&self, key: &str, times: i64) -> Found {
+    /// Increments a number by compare-and-set, and returns its final value.
+    async fn add(&self, key: &str, times: i64) -> StepResult {
         let mut done = 0;
         while done < times {
             let (number, revision) = match self.client.read(key).await {
                 Err(error) if error.kind == Kind::NotFound => (0, 0),
-                found => found.map(|entry| (entry.text().parse::<i64>().unwrap(), entry.revision))?,
+                result => result.map(|entry| (entry.text().parse::<i64>().unwrap(), entry.revision))?,
             };
             let write = Write::new(key, (number + 1).to_string()).if_revision(revision);
             match self.client.write(write).await {
@@ -212,7 +216,7 @@ impl Case {
     }
 }
 
-/// The error, or an empty text.
+/// Writes, and returns the name of the error or an empty string.
 async fn write_with(client: Client, write: Write) -> &'static str {
     client.write(write).await.map_or_else(|error| name_of(error.kind), |_| "")
 }
@@ -221,17 +225,17 @@ fn summary(listing: Listing) -> Value {
     json!({"count": listing.entries.len(), "revision": listing.revision})
 }
 
-fn shown_all(entries: Vec<Entry>) -> Value {
-    entries.into_iter().map(shown).collect()
+fn entries_to_json(entries: Vec<Entry>) -> Value {
+    entries.into_iter().map(entry_to_json).collect()
 }
 
-fn shown(entry: Entry) -> Value {
+fn entry_to_json(entry: Entry) -> Value {
     let labels = entry.labels.iter().map(|(name, value)| {
         let value = match value {
             Label::Text(text) => json!(text),
             Label::Integer(number) => json!(number),
             Label::Number(number) => json!(number),
-            Label::Truth(truth) => json!(truth),
+            Label::Truth(flag) => json!(flag),
             Label::Time(time) => json!({"time": prost_types::Timestamp::from(*time).to_string()}),
         };
         (name.clone(), value)
@@ -244,12 +248,12 @@ fn shown(entry: Entry) -> Value {
     })
 }
 
-fn shown_reading(reading: &Reading) -> Value {
+fn reading_to_json(reading: &Reading) -> Value {
     let value = match &reading.value {
         Some(TagValue::Integer(number)) => json!(number),
         Some(TagValue::Unsigned(number)) => json!(number),
         Some(TagValue::Number(number)) => json!(number),
-        other => json!(other.as_ref().map(|one| format!("{one:?}"))),
+        other => json!(other.as_ref().map(|value| format!("{value:?}"))),
     };
     json!({"tag": reading.tag, "value": value, "quality": reading.quality})
 }
@@ -257,7 +261,7 @@ fn shown_reading(reading: &Reading) -> Value {
 fn label_of(value: &Value) -> Label {
     match value {
         Value::String(text) => text.as_str().into(),
-        Value::Bool(truth) => (*truth).into(),
+        Value::Bool(flag) => (*flag).into(),
         Value::Number(number) => number.as_i64().map_or_else(|| number.as_f64().unwrap().into(), Into::into),
         _ => {
             let time: prost_types::Timestamp = text(&value["time"]).parse().unwrap();
@@ -266,85 +270,85 @@ fn label_of(value: &Value) -> Label {
     }
 }
 
-fn labels_of(with: &Value) -> impl Iterator<Item = (&String, Label)> {
-    with["labels"].as_object().into_iter().flatten().map(|(name, value)| (name, label_of(value)))
+fn labels_of(arguments: &Value) -> impl Iterator<Item = (&String, Label)> {
+    arguments["labels"].as_object().into_iter().flatten().map(|(name, value)| (name, label_of(value)))
 }
 
-fn write_of(with: &Value) -> Write {
-    let mut write = Write::new(text(&with["key"]), text(&with["value"]));
-    for (name, value) in labels_of(with) {
+fn write_of(arguments: &Value) -> Write {
+    let mut write = Write::new(text(&arguments["key"]), text(&arguments["value"]));
+    for (name, value) in labels_of(arguments) {
         write = write.label(name, value);
     }
-    if let Some(kind) = with["content_type"].as_str() {
+    if let Some(kind) = arguments["content_type"].as_str() {
         write = write.content_type(kind);
     }
-    if let Some(revision) = with["if_revision"].as_i64() {
+    if let Some(revision) = arguments["if_revision"].as_i64() {
         write = write.if_revision(revision);
     }
-    if let Some(lease) = with["lease"].as_i64() {
+    if let Some(lease) = arguments["lease"].as_i64() {
         write = write.lease(lease);
     }
     write
 }
 
-fn object_of(with: &Value) -> Object {
-    let mut object = Object::new(text(&with["key"]));
-    for (name, value) in labels_of(with) {
+fn object_of(arguments: &Value) -> Object {
+    let mut object = Object::new(text(&arguments["key"]));
+    for (name, value) in labels_of(arguments) {
         object = object.label(name, value);
     }
-    if let Some(kind) = with["content_type"].as_str() {
+    if let Some(kind) = arguments["content_type"].as_str() {
         object = object.content_type(kind);
     }
-    if let Some(revision) = with["if_revision"].as_i64() {
+    if let Some(revision) = arguments["if_revision"].as_i64() {
         object = object.if_revision(revision);
     }
     object
 }
 
-fn condition_of(with: &Value) -> Condition {
-    let key = text(&with["key"]).to_owned();
-    match with["revision"].as_i64() {
+fn condition_of(arguments: &Value) -> Condition {
+    let key = text(&arguments["key"]).to_owned();
+    match arguments["revision"].as_i64() {
         Some(revision) => Condition::Revision(key, revision),
-        None => Condition::Value(key, text(&with["value"]).into()),
+        None => Condition::Value(key, text(&arguments["value"]).into()),
     }
 }
 
 fn operations_of(list: &Value) -> Vec<Operation> {
-    let operation = |one: &Value| match one.as_str() {
+    let operation = |item: &Value| match item.as_str() {
         Some(key) => Operation::Delete(key.to_owned()),
-        None => Operation::Write(write_of(one)),
+        None => Operation::Write(write_of(item)),
     };
     list.as_array().unwrap().iter().map(operation).collect()
 }
 
-fn filter_of(with: &Value) -> Filter {
-    if with["not"].is_object() {
-        return !filter_of(&with["not"]);
+fn filter_of(arguments: &Value) -> Filter {
+    if arguments["not"].is_object() {
+        return !filter_of(&arguments["not"]);
     }
-    let inner = |name: &str| with[name].as_array().into_iter().flatten().map(filter_of);
-    if let Some(all) = inner("all").reduce(|one, other| one & other) {
+    let inner = |name: &str| arguments[name].as_array().into_iter().flatten().map(filter_of);
+    if let Some(all) = inner("all").reduce(|left, right| left & right) {
         return all;
     }
-    if let Some(any) = inner("any").reduce(|one, other| one | other) {
+    if let Some(any) = inner("any").reduce(|left, right| left | right) {
         return any;
     }
-    let name = label(text(&with["label"]));
-    match text(&with["is"]) {
-        "prefix" => name.begins_with(text(&with["value"])),
+    let name = label(text(&arguments["label"]));
+    match text(&arguments["is"]) {
+        "prefix" => name.begins_with(text(&arguments["value"])),
         "exists" => name.exists(),
-        "=" => name.is(label_of(&with["value"])),
-        "<" => name.below(label_of(&with["value"])),
-        "<=" => name.at_most(label_of(&with["value"])),
-        ">" => name.above(label_of(&with["value"])),
-        ">=" => name.at_least(label_of(&with["value"])),
-        other => panic!("this runner does not know {other}"),
+        "=" => name.is(label_of(&arguments["value"])),
+        "<" => name.below(label_of(&arguments["value"])),
+        "<=" => name.at_most(label_of(&arguments["value"])),
+        ">" => name.above(label_of(&arguments["value"])),
+        ">=" => name.at_least(label_of(&arguments["value"])),
+        other => panic!("unknown comparison {other}"),
     }
 }
 
-/// Numbers of 4 bytes, the highest byte first, that count up.
-fn content_of(with: &Value) -> Vec<u8> {
-    let (begin, size) = (with["begin"].as_u64().unwrap() as u32, with["size"].as_u64().unwrap() as usize);
-    let mut found: Vec<u8> = (begin..).take(size.div_ceil(4)).flat_map(u32::to_be_bytes).collect();
-    found.truncate(size);
-    found
+/// Returns consecutive 4-byte big-endian numbers from `begin`, truncated to `size` bytes.
+fn content_of(arguments: &Value) -> Vec<u8> {
+    let (begin, size) = (arguments["begin"].as_u64().unwrap() as u32, arguments["size"].as_u64().unwrap() as usize);
+    let mut content: Vec<u8> = (begin..).take(size.div_ceil(4)).flat_map(u32::to_be_bytes).collect();
+    content.truncate(size);
+    content
 }

@@ -1,10 +1,10 @@
-//! `generate DESCRIPTORS FOLDER`: what protoc wrote with --descriptor_set_out, as messages for prost, and as text that
-//! src/message_pack.rs reads.
+//! `generate DESCRIPTORS FOLDER`: converts the output of `protoc --descriptor_set_out` to prost messages, and to a byte
+//! string constant that src/message_pack.rs reads.
 use prost::Message;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let words: Vec<String> = std::env::args().collect();
-    let [_, descriptors, folder] = words.as_slice() else {
+    let arguments: Vec<String> = std::env::args().collect();
+    let [_, descriptors, folder] = arguments.as_slice() else {
         return Err("expected DESCRIPTORS and FOLDER".into());
     };
     let data = std::fs::read(descriptors)?;

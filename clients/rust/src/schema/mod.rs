@@ -1,4 +1,4 @@
-//! The messages of proto/, as `script/generate-stubs` writes them, and which method takes which.
+//! The messages that `script/generate-stubs` generates from proto/, and the gRPC method of each request.
 #[rustfmt::skip]
 #[allow(clippy::all)]
 mod messages;
@@ -10,23 +10,27 @@ pub use messages::*;
 use std::time::Duration;
 
 use crate::errors::Result;
-use crate::gateways::Line;
+use crate::gateways::Connection;
 
-/// A message that asks one method.
+/// The request message of a gRPC method.
 pub(crate) trait Method: prost::Message + Clone + 'static {
-    type Answer: prost::Message + Default + 'static;
+    type Response: prost::Message + Default + 'static;
     const PATH: &'static str;
 
-    /// How it gets to a gateway.
-    fn send(self, line: &Line, within: Duration) -> impl Future<Output = Result<Self::Answer>> + Send {
-        line.ask(self, within)
+    /// Sends the request to a gateway.
+    fn send(
+        self,
+        connection: &Connection,
+        time_limit: Duration,
+    ) -> impl Future<Output = Result<Self::Response>> + Send {
+        connection.call(self, time_limit)
     }
 }
 
 macro_rules! methods {
-    ($service:literal: $($name:literal $request:ident $answer:ident,)*) => {$(
+    ($service:literal: $($name:literal $request:ident $response:ident,)*) => {$(
         impl Method for $request {
-            type Answer = $answer;
+            type Response = $response;
             const PATH: &'static str = concat!("/edgegateway.v1.", $service, "/", $name);
         }
     )*};
@@ -52,12 +56,12 @@ methods! {"StorageService":
     "RevokeLeases" RevokeLeasesRequest RevokeLeasesResponse,
 }
 impl Method for WriteRequest {
-    type Answer = WriteResponse;
+    type Response = WriteResponse;
     const PATH: &'static str = "/edgegateway.v1.StorageService/Write";
 
-    /// With others that are written at the same time.
-    fn send(self, line: &Line, within: Duration) -> impl Future<Output = Result<WriteResponse>> + Send {
-        line.write(self, within)
+    /// Sends the write in a batch with concurrent writes.
+    fn send(self, connection: &Connection, time_limit: Duration) -> impl Future<Output = Result<WriteResponse>> + Send {
+        connection.write(self, time_limit)
     }
 }
 methods! {"ObjectService":
@@ -74,7 +78,7 @@ methods! {"GatewayService":
     "Command" CommandRequest CommandResponse,
 }
 
-/// One that changes the store: it can be repeated, because every gateway remembers its identity.
+/// A request that changes the store. It is safe to retry, because every gateway detects duplicates by their identity.
 pub(crate) trait Identified: Method {
     fn identify(&mut self, identity: WriteIdentity);
 }

@@ -1,4 +1,4 @@
-//! The arguments of `eg_call`, in JSON.
+//! Parses the JSON arguments of `eg_call`.
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
@@ -22,13 +22,13 @@ pub enum Call {
         #[serde(default)]
         may_be_old: bool,
     },
-    List(ListWords),
-    ListAll(ListWords),
-    Query(QueryWords),
-    QueryAll(QueryWords),
-    Write(WriteWords),
+    List(ListArgs),
+    ListAll(ListArgs),
+    Query(QueryArgs),
+    QueryAll(QueryArgs),
+    Write(WriteArgs),
     WriteMany {
-        writes: Vec<WriteWords>,
+        writes: Vec<WriteArgs>,
     },
     Delete {
         key: String,
@@ -38,10 +38,10 @@ pub enum Call {
         keys: Vec<String>,
     },
     Transact {
-        conditions: Vec<ConditionWords>,
-        then: Vec<OperationWords>,
+        conditions: Vec<ConditionArgs>,
+        then: Vec<OperationArgs>,
         #[serde(default)]
-        otherwise: Vec<OperationWords>,
+        otherwise: Vec<OperationArgs>,
     },
     Watch {
         prefix: String,
@@ -66,7 +66,7 @@ pub enum Call {
         key: String,
         path: String,
         #[serde(default)]
-        labels: BTreeMap<String, LabelWords>,
+        labels: BTreeMap<String, LabelArg>,
         content_type: Option<String>,
         if_revision: Option<i64>,
     },
@@ -114,7 +114,7 @@ pub enum Call {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ListWords {
+pub struct ListArgs {
     pub prefix: String,
     #[serde(default)]
     pub keys_only: bool,
@@ -124,10 +124,10 @@ pub struct ListWords {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct QueryWords {
+pub struct QueryArgs {
     #[serde(default)]
     prefix: String,
-    r#where: Option<FilterWords>,
+    r#where: Option<FilterArgs>,
     #[serde(default)]
     sort: Vec<String>,
     min_revision: Option<i64>,
@@ -136,17 +136,17 @@ pub struct QueryWords {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WriteWords {
+pub struct WriteArgs {
     key: String,
     value: Content,
     #[serde(default)]
-    labels: BTreeMap<String, LabelWords>,
+    labels: BTreeMap<String, LabelArg>,
     content_type: Option<String>,
     if_revision: Option<i64>,
     lease: Option<i64>,
 }
 
-/// A text, or bytes that are none.
+/// A string, or binary data in hexadecimal.
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub enum Content {
@@ -156,8 +156,8 @@ pub enum Content {
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-pub enum LabelWords {
-    Truth(bool),
+pub enum LabelArg {
+    Bool(bool),
     Integer(i64),
     TooLarge(u64), // would otherwise be rounded to a `Number`
     Number(f64),
@@ -167,25 +167,25 @@ pub enum LabelWords {
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
-pub enum ConditionWords {
+pub enum ConditionArgs {
     Revision { key: String, revision: i64 },
     Value { key: String, value: Content },
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-pub enum OperationWords {
+pub enum OperationArgs {
     Delete(String),
-    Write(WriteWords),
+    Write(WriteArgs),
 }
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
-pub enum FilterWords {
-    Not { not: Box<FilterWords> },
-    All { all: Vec<FilterWords> },
-    Any { any: Vec<FilterWords> },
-    Label { label: String, is: Comparison, value: Option<LabelWords> },
+pub enum FilterArgs {
+    Not { not: Box<FilterArgs> },
+    All { all: Vec<FilterArgs> },
+    Any { any: Vec<FilterArgs> },
+    Label { label: String, is: Comparison, value: Option<LabelArg> },
 }
 
 #[derive(Deserialize)]
@@ -212,26 +212,26 @@ impl Content {
             Self::Text(text) => return Ok(text.into_bytes()),
             Self::Hex { hex } => hex,
         };
-        let wrong = || Failure::Words(format!("hex: found {text:.40}, expected two digits for each byte"));
+        let invalid = || Failure::Invalid(format!("hex: found {text:.40}, expected two digits for each byte"));
         let pairs = text.as_bytes().chunks(2).map(|pair| {
             let is_pair = pair.len() == 2 && pair.iter().all(u8::is_ascii_hexdigit);
-            let digits = std::str::from_utf8(pair).ok().filter(|_| is_pair).ok_or_else(wrong)?;
-            u8::from_str_radix(digits, 16).map_err(|_| wrong())
+            let digits = std::str::from_utf8(pair).ok().filter(|_| is_pair).ok_or_else(invalid)?;
+            u8::from_str_radix(digits, 16).map_err(|_| invalid())
         });
         pairs.collect()
     }
 }
 
-/// As `2026-03-01T12:30:45Z`.
+/// Parses a time such as `2026-03-01T12:30:45Z`.
 pub fn time_of(text: &str) -> Result<SystemTime, Failure> {
     let time = text.parse::<prost_types::Timestamp>().ok().and_then(|time| time.try_into().ok());
-    time.ok_or_else(|| Failure::Words(format!("time: found {text:?}, expected one such as 2026-03-01T12:30:45Z")))
+    time.ok_or_else(|| Failure::Invalid(format!("time: found {text:?}, expected one such as 2026-03-01T12:30:45Z")))
 }
 
-impl LabelWords {
+impl LabelArg {
     fn label(self, name: &str) -> Result<Label, Failure> {
         Ok(match self {
-            Self::Truth(truth) => truth.into(),
+            Self::Bool(flag) => flag.into(),
             Self::Integer(number) => number.into(),
             Self::TooLarge(number) => return Err(out_of_range(format!("labels[{name}]"), number, i64::MAX)),
             Self::Number(number) => number.into(),
@@ -241,14 +241,14 @@ impl LabelWords {
     }
 }
 
-impl QueryWords {
+impl QueryArgs {
     pub fn query(self) -> Result<Query, Failure> {
         let Self { prefix, r#where, sort, min_revision, page_size } = self;
-        Ok(Query { prefix, filter: r#where.map(FilterWords::filter).transpose()?, sort, min_revision, page_size })
+        Ok(Query { prefix, filter: r#where.map(FilterArgs::filter).transpose()?, sort, min_revision, page_size })
     }
 }
 
-impl WriteWords {
+impl WriteArgs {
     pub fn write(self) -> Result<Write, Failure> {
         let mut write = Write::new(self.key, self.value.bytes()?);
         for (name, value) in self.labels {
@@ -269,7 +269,7 @@ impl WriteWords {
 
 pub fn object_of(
     key: String,
-    labels: BTreeMap<String, LabelWords>,
+    labels: BTreeMap<String, LabelArg>,
     content_type: Option<String>,
     if_revision: Option<i64>,
 ) -> Result<Object, Failure> {
@@ -286,7 +286,7 @@ pub fn object_of(
     })
 }
 
-impl ConditionWords {
+impl ConditionArgs {
     pub fn condition(self) -> Result<Condition, Failure> {
         Ok(match self {
             Self::Revision { key, revision } => Condition::Revision(key, revision),
@@ -295,7 +295,7 @@ impl ConditionWords {
     }
 }
 
-impl OperationWords {
+impl OperationArgs {
     pub fn operation(self) -> Result<Operation, Failure> {
         Ok(match self {
             Self::Delete(key) => Operation::Delete(key),
@@ -304,19 +304,22 @@ impl OperationWords {
     }
 }
 
-impl FilterWords {
+impl FilterArgs {
     pub fn filter(self) -> Result<Filter, Failure> {
         let join = |filters: Vec<Self>, join: fn(Filter, Filter) -> Filter| {
             let filters = filters.into_iter().map(Self::filter).collect::<Result<Vec<_>, _>>()?;
-            filters.into_iter().reduce(join).ok_or_else(|| Failure::Words("where: found a list without filters".into()))
+            filters
+                .into_iter()
+                .reduce(join)
+                .ok_or_else(|| Failure::Invalid("where: found an empty list, expected at least one filter".into()))
         };
         let (name, is, value) = match self {
             Self::Not { not } => return Ok(!not.filter()?),
-            Self::All { all } => return join(all, |one, other| one & other),
-            Self::Any { any } => return join(any, |one, other| one | other),
+            Self::All { all } => return join(all, |left, right| left & right),
+            Self::Any { any } => return join(any, |left, right| left | right),
             Self::Label { label, is, value } => (label, is, value),
         };
-        let missing = Failure::Words(format!("where: {name} is compared with nothing"));
+        let missing = Failure::Invalid(format!("where: the comparison of {name} has no value"));
         let (text, name) = (name.clone(), label(name));
         if matches!(is, Comparison::Exists) {
             return Ok(name.exists());
@@ -324,7 +327,7 @@ impl FilterWords {
         let value = value.ok_or(missing)?.label(&text)?;
         Ok(match (is, value) {
             (Comparison::Prefix, Label::Text(text)) => name.begins_with(&text),
-            (Comparison::Prefix, _) => return Err(Failure::Words("where: a prefix is a text".into())),
+            (Comparison::Prefix, _) => return Err(Failure::Invalid("where: a prefix must be a string".into())),
             (Comparison::Below, value) => name.below(value),
             (Comparison::AtMost, value) => name.at_most(value),
             (Comparison::Above, value) => name.above(value),
@@ -334,10 +337,10 @@ impl FilterWords {
     }
 }
 
-/// A tag's value, from JSON.
+/// Converts JSON to a tag value.
 pub fn tag_value_of(value: Value) -> TagValue {
     match value {
-        Value::Bool(truth) => truth.into(),
+        Value::Bool(flag) => flag.into(),
         Value::String(text) => text.into(),
         Value::Number(number) => match (number.as_i64(), number.as_u64()) {
             (Some(number), _) => number.into(),

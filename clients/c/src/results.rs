@@ -1,4 +1,4 @@
-//! The answers of `eg_call`, in JSON.
+//! Converts the results of `eg_call` to JSON.
 use std::time::SystemTime;
 
 use edge_gateway::{Entry, Label, Listing, Reading, Value as TagValue};
@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 use crate::Failure;
 
 pub fn hex(data: &[u8]) -> String {
-    data.iter().map(|one| format!("{one:02x}")).collect()
+    data.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A text where it is one.
+/// Returns a string if the data is valid UTF-8, and `{"hex": …}` otherwise.
 fn content(data: &[u8]) -> Value {
     std::str::from_utf8(data).map_or_else(|_| json!({"hex": hex(data)}), Into::into)
 }
@@ -25,7 +25,7 @@ pub fn entry(entry: &Entry) -> Value {
             Label::Text(text) => json!(text),
             Label::Integer(number) => json!(number),
             Label::Number(number) => json!(number),
-            Label::Truth(truth) => json!(truth),
+            Label::Truth(flag) => json!(flag),
             Label::Time(moment) => json!({"time": time(*moment)}),
         };
         (name.clone(), value)
@@ -41,13 +41,13 @@ pub fn entry(entry: &Entry) -> Value {
 pub fn reading(reading: &Reading) -> Result<Value, Failure> {
     let value = match &reading.value {
         None => Value::Null,
-        Some(TagValue::Truth(one)) => json!(one),
-        Some(TagValue::Integer(one)) => json!(one),
-        Some(TagValue::Unsigned(one)) => json!(one),
-        Some(TagValue::Number(one)) => json!(one),
-        Some(TagValue::Text(one)) => json!(one),
-        Some(TagValue::Data(one)) => json!({"hex": hex(one)}),
-        Some(TagValue::Json(one)) => serde_json::from_str(one)?,
+        Some(TagValue::Truth(value)) => json!(value),
+        Some(TagValue::Integer(value)) => json!(value),
+        Some(TagValue::Unsigned(value)) => json!(value),
+        Some(TagValue::Number(value)) => json!(value),
+        Some(TagValue::Text(value)) => json!(value),
+        Some(TagValue::Data(value)) => json!({"hex": hex(value)}),
+        Some(TagValue::Json(value)) => serde_json::from_str(value)?,
     };
     let moment = reading.time.map(time);
     Ok(json!({"tag": reading.tag, "value": value, "quality": reading.quality, "time": moment}))
