@@ -7,138 +7,142 @@ import (
 )
 
 const (
-	silencesMax = 3           // times that the wait for a response is doubled
-	grace       = time.Second // for the last response, without which a write's outcome is unknown
+	doublingsMax = 3           // maximum number of times that the response timeout is doubled
+	grace        = time.Second // extra time for the last response, without which a write's outcome is unknown
 
-	keepaliveWithin = 20 * time.Second // keep-alives have ended the connection to a frozen gateway by then
+	keepaliveTimeout = 20 * time.Second // keepalives detect a frozen gateway within this time
 )
 
-// attempts tries one gateway after another until a call is answered or times out.
+// attempts is the retry state of one call: it tries one gateway after another until it gets a response or times out.
 type attempts struct {
-	site     *gateways
-	within   time.Duration
-	work     time.Duration
-	isChange bool // whether the caller must know that the request may have been applied
+	site    *gateways
+	timeout time.Duration
+	work    time.Duration
+	isWrite bool // whether the caller must know that the request may have been applied
 
-	mayHaveHappened bool
-	end, waitEnds   time.Time
-	failures        int
-	silences        int
-	hasNewToken     bool
-	gateway         *gateway
-	token           string
+	mayBeApplied           bool
+	deadline, waitDeadline time.Time
+	failures               int
+	timeouts               int
+	hasNewToken            bool
+	gateway                *gateway
+	token                  string
 }
 
-func newAttempts(site *gateways, within time.Duration, isChange bool) *attempts {
-	tried := &attempts{site: site, within: within, isChange: isChange}
-	tried.restart(0)
-	return tried
+func newAttempts(site *gateways, timeout time.Duration, isWrite bool) *attempts {
+	retries := &attempts{site: site, timeout: timeout, isWrite: isWrite}
+	retries.restart(0)
+	return retries
 }
 
-// since counts the timeout from began, and adds the time that a healthy gateway needs for its work.
-func (tried *attempts) since(began time.Time, work time.Duration) *attempts {
-	tried.end, tried.work = began.Add(tried.within).Add(work), work
-	return tried
+// since counts the timeout from started, and adds the time that a healthy gateway needs to process the request.
+func (retries *attempts) since(started time.Time, work time.Duration) *attempts {
+	retries.deadline, retries.work = started.Add(retries.timeout).Add(work), work
+	return retries
 }
 
-// restart restarts the timeout, because a stream made progress. A healthy stream may now be quiet for idle.
-func (tried *attempts) restart(idle time.Duration) {
-	tried.end = time.Now().Add(tried.within).Add(idle)
-	tried.failures, tried.hasNewToken = 0, false
+// restart restarts the timeout, because a stream made progress. idle is how long a healthy stream may now be idle.
+func (retries *attempts) restart(idle time.Duration) {
+	retries.deadline = time.Now().Add(retries.timeout).Add(idle)
+	retries.failures, retries.hasNewToken = 0, false
 }
 
-// left is the longest that an attempt may still take.
-func (tried *attempts) left() time.Duration {
-	left := time.Until(tried.end)
-	return max(0, left, min(grace, tried.within)+min(0, left))
+// remaining returns the maximum time that the next attempt may take.
+func (retries *attempts) remaining() time.Duration {
+	remaining := time.Until(retries.deadline)
+	return max(0, remaining, min(grace, retries.timeout)+min(0, remaining))
 }
 
-// limited shortens a wait to what is left, and leaves time for another gateway.
-func (tried *attempts) limited(wait time.Duration) time.Duration {
-	if len(tried.site.all) > 1 {
-		wait = min(wait, tried.within/2)
+// limitWait caps a wait at the remaining time, and leaves time for another gateway.
+func (retries *attempts) limitWait(wait time.Duration) time.Duration {
+	if len(retries.site.all) > 1 {
+		wait = min(wait, retries.timeout/2)
 	}
-	return min(wait, tried.left())
+	return min(wait, retries.remaining())
 }
 
-// patience starts the wait for a response. It doubles after each silence, because the line may be slow.
-func (tried *attempts) patience(first time.Duration) time.Duration {
-	return tried.expect(min(tried.limited(first<<tried.silences)+tried.work, tried.left()))
+// responseTimeout starts the wait for a response and returns its length. The length doubles after each timeout,
+// because the network link may be slow.
+func (retries *attempts) responseTimeout(first time.Duration) time.Duration {
+	return retries.startWait(min(retries.limitWait(first<<retries.timeouts)+retries.work, retries.remaining()))
 }
 
-// transfer starts the wait for a chunk, whose progress gRPC does not show. If keep-alives would detect a frozen gateway
-// sooner, each attempt gets the whole timeout, unless the gateways keep failing.
-func (tried *attempts) transfer() time.Duration {
-	if tried.within >= keepaliveWithin && tried.failures <= len(tried.site.all) {
-		return tried.expect(tried.within)
+// transferTimeout starts the wait for a chunk, whose progress gRPC does not report, and returns its length. If
+// keepalives would detect a frozen gateway sooner, each attempt gets the full timeout, unless the gateways keep
+// failing.
+func (retries *attempts) transferTimeout() time.Duration {
+	if retries.timeout >= keepaliveTimeout && retries.failures <= len(retries.site.all) {
+		return retries.startWait(retries.timeout)
 	}
-	return tried.expect(tried.left())
+	return retries.startWait(retries.remaining())
 }
 
-// needsProbe says whether keep-alives would detect a frozen gateway too late to try another.
-func (tried *attempts) needsProbe() bool {
-	return len(tried.site.all) > 1 && tried.within < keepaliveWithin
+// needsProbe reports whether keepalives would detect a frozen gateway too late to try another.
+func (retries *attempts) needsProbe() bool {
+	return len(retries.site.all) > 1 && retries.timeout < keepaliveTimeout
 }
 
-// expect starts a wait of this length.
-func (tried *attempts) expect(wait time.Duration) time.Duration {
-	tried.waitEnds = time.Now().Add(wait - wait/100) // the gateway's deadline can come a little earlier
+// startWait starts a wait of the given length and returns that length.
+func (retries *attempts) startWait(wait time.Duration) time.Duration {
+	retries.waitDeadline = time.Now().Add(wait - wait/100) // the gateway's deadline can expire slightly earlier
 	return wait
 }
 
-// isSilent says whether the current wait has run out.
-func (tried *attempts) isSilent() bool {
-	return !tried.waitEnds.IsZero() && !time.Now().Before(tried.waitEnds)
+// isTimeout reports whether the current wait has timed out.
+func (retries *attempts) isTimeout() bool {
+	return !retries.waitDeadline.IsZero() && !time.Now().Before(retries.waitDeadline)
 }
 
-// begin connects and logs in, and returns the context for the request. It fails on a timeout or a refusal.
-func (tried *attempts) begin(ctx context.Context) (*gateway, context.Context, error) {
-	tried.waitEnds = time.Time{}
+// begin connects and logs in, and returns the gateway and the context for the request. It fails on a timeout or
+// rejection.
+func (retries *attempts) begin(ctx context.Context) (*gateway, context.Context, error) {
+	retries.waitDeadline = time.Time{}
 	for {
-		tried.gateway = tried.site.current()
-		err := tried.gateway.connect(ctx, tried.limited(connectTimeout))
+		retries.gateway = retries.site.current()
+		err := retries.gateway.connect(ctx, retries.limitWait(connectTimeout))
 		if err == nil {
-			tried.token, err = tried.site.tokens.get(ctx, tried.gateway, tried.limited(connectTimeout))
+			retries.token, err = retries.site.tokens.get(ctx, retries.gateway, retries.limitWait(connectTimeout))
 		}
-		if err == nil && tried.left() == 0 {
-			err = failure(Unavailable, "%s was ready too late", tried.gateway.address)
+		if err == nil && retries.remaining() == 0 {
+			err = newError(Unavailable, "%s became ready after the timeout", retries.gateway.address)
 		}
 		if err == nil {
-			return tried.gateway, withToken(ctx, tried.token), nil
+			return retries.gateway, withToken(ctx, retries.token), nil
 		}
-		if err := tried.failed(ctx, err, false); err != nil {
+		if err := retries.handleFailure(ctx, err, false); err != nil {
 			return nil, nil, err
 		}
 	}
 }
 
-// failed returns nil when the next attempt is due, and an error if there will be none.
-func (tried *attempts) failed(ctx context.Context, err error, wasSent bool) error {
-	failed := errorOf(err)
-	if failed.isNotAuthenticated && wasSent && !tried.hasNewToken {
-		tried.hasNewToken = true
-		tried.site.tokens.forget(tried.token)
+// handleFailure records a failed attempt and waits until the next one is due. It returns an error if there is no
+// retry.
+func (retries *attempts) handleFailure(ctx context.Context, err error, wasSent bool) error {
+	callErr := errorOf(err)
+	if callErr.isNotAuthenticated && wasSent && !retries.hasNewToken {
+		retries.hasNewToken = true
+		retries.site.tokens.invalidate(retries.token)
 		return nil
 	}
-	if !errors.Is(failed, Unavailable) && !errors.Is(failed, Unknown) || failed.Field == "identity.session" {
-		return failed
+	if !errors.Is(callErr, Unavailable) && !errors.Is(callErr, Unknown) || callErr.Field == "identity.session" {
+		return callErr
 	}
-	tried.mayHaveHappened = tried.mayHaveHappened || wasSent && errors.Is(failed, Unknown)
+	retries.mayBeApplied = retries.mayBeApplied || wasSent && errors.Is(callErr, Unknown)
 	if ctx.Err() != nil {
-		over := failure(tried.kind(), "%s; the last gateway: %s", ctx.Err(), failed)
-		over.cause = ctx.Err()
-		return over
+		ctxErr := newError(retries.kind(), "%s; last error: %s", ctx.Err(), callErr)
+		ctxErr.cause = ctx.Err()
+		return ctxErr
 	}
-	if tried.isSilent() {
-		tried.silences = min(tried.silences+1, silencesMax)
+	if retries.isTimeout() {
+		retries.timeouts = min(retries.timeouts+1, doublingsMax)
 	}
-	tried.site.leave(tried.gateway)
-	if time.Now().After(tried.end) {
-		return failure(tried.kind(), "no gateway answered within %s; the last one: %s", tried.within, failed)
+	retries.site.failOver(retries.gateway)
+	if time.Now().After(retries.deadline) {
+		return newError(retries.kind(), "no gateway answered within %s; last error: %s", retries.timeout, callErr)
 	}
-	tried.failures++
-	if tried.failures%len(tried.site.all) == 0 { // all of them, in a row
-		pause := min(time.Second, time.Duration(tried.failures)*50*time.Millisecond, time.Until(tried.end))
+	retries.failures++
+	if retries.failures%len(retries.site.all) == 0 { // every gateway has failed in turn
+		pause := min(time.Second, time.Duration(retries.failures)*50*time.Millisecond, time.Until(retries.deadline))
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -147,9 +151,9 @@ func (tried *attempts) failed(ctx context.Context, err error, wasSent bool) erro
 	return nil
 }
 
-// kind of the error at the end.
-func (tried *attempts) kind() Kind {
-	if tried.isChange && tried.mayHaveHappened {
+// kind returns the Kind of the error to report when there is no further retry.
+func (retries *attempts) kind() Kind {
+	if retries.isWrite && retries.mayBeApplied {
 		return Unknown
 	}
 	return Unavailable

@@ -14,98 +14,98 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-const attemptTimeout = 5 * time.Second // until another gateway is asked
+const attemptTimeout = 5 * time.Second // before the client tries another gateway
 
-// method is one of the schema that answers once, such as (*gateway).Read.
-type method[Request proto.Message, Answer any] func(*gateway, context.Context, Request, ...grpc.CallOption) (Answer, error)
+// method is a gRPC method of the schema, such as (*gateway).Read.
+type method[Request proto.Message, Response any] func(*gateway, context.Context, Request, ...grpc.CallOption) (Response, error)
 
-// calls: reads are repeated at will, writes under an identity that every gateway remembers.
+// calls sends requests. Reads are retried freely; writes are retried with an identity that every gateway remembers.
 type calls struct {
 	site    *gateways
 	timeout time.Duration
 
-	opening turn
+	sessionLock semaphore
 
-	lock       sync.Mutex
-	session    string
-	serial     int64
-	unanswered []int64 // in order
+	lock    sync.Mutex
+	session string
+	serial  int64
+	pending []int64 // serials without a response, in ascending order
 }
 
-// read retries until a gateway answers or the call times out.
-func read[Request proto.Message, Answer any](
-	ctx context.Context, client *calls, ask method[Request, Answer], request Request,
-) (Answer, error) {
-	return readSince(ctx, client, ask, request, time.Now())
+// read retries until a gateway responds or the call times out.
+func read[Request proto.Message, Response any](
+	ctx context.Context, client *calls, call method[Request, Response], request Request,
+) (Response, error) {
+	return readSince(ctx, client, call, request, time.Now())
 }
 
-// readSince is as read, for one of several requests that share the timeout from began.
-func readSince[Request proto.Message, Answer any](
-	ctx context.Context, client *calls, ask method[Request, Answer], request Request, began time.Time,
-) (none Answer, _ error) {
+// readSince is like read, for one of several requests that share a timeout counted from started.
+func readSince[Request proto.Message, Response any](
+	ctx context.Context, client *calls, call method[Request, Response], request Request, started time.Time,
+) (zero Response, _ error) {
 	if err := checkRequest(request); err != nil {
-		return none, err
+		return zero, err
 	}
-	return repeat(ctx, newAttempts(client.site, client.timeout, false).since(began, 0), ask, request)
+	return callWithRetries(ctx, newAttempts(client.site, client.timeout, false).since(started, 0), call, request)
 }
 
-// change is as read, but is applied once however often it is retried.
-func change[Request proto.Message, Answer any](
-	ctx context.Context, client *calls, ask method[Request, Answer], request Request,
-) (Answer, error) {
-	return changeSince(ctx, client, ask, request, time.Now(), 0)
+// mutate is like read, but the request is applied only once, however often it is retried.
+func mutate[Request proto.Message, Response any](
+	ctx context.Context, client *calls, call method[Request, Response], request Request,
+) (Response, error) {
+	return mutateSince(ctx, client, call, request, time.Now(), 0)
 }
 
-// changeSince is as change, with the timeout counted from began and extended by work.
-func changeSince[Request proto.Message, Answer any](
-	ctx context.Context, client *calls, ask method[Request, Answer], request Request, began time.Time, work time.Duration,
-) (none Answer, _ error) {
+// mutateSince is like mutate, with the timeout counted from started and extended by work.
+func mutateSince[Request proto.Message, Response any](
+	ctx context.Context, client *calls, call method[Request, Response], request Request, started time.Time, work time.Duration,
+) (zero Response, _ error) {
 	if err := checkRequest(request); err != nil {
-		return none, err
+		return zero, err
 	}
 	for {
-		session, err := client.open(ctx, "", began)
+		session, err := client.open(ctx, "", started)
 		if err != nil {
-			return none, err
+			return zero, err
 		}
 		serial, settled := client.begin()
-		identify(request, &schema.WriteIdentity{Session: &session, Serial: &serial, Settled: &settled})
-		tried := newAttempts(client.site, client.timeout, true).since(began, work)
-		answer, err := repeat(ctx, tried, ask, request)
+		setIdentity(request, &schema.WriteIdentity{Session: &session, Serial: &serial, Settled: &settled})
+		retries := newAttempts(client.site, client.timeout, true).since(started, work)
+		response, err := callWithRetries(ctx, retries, call, request)
 		client.end(serial)
-		var failed *Error
-		if !errors.As(err, &failed) || failed.Field != "identity.session" {
-			return answer, err
+		var callErr *Error
+		if !errors.As(err, &callErr) || callErr.Field != "identity.session" {
+			return response, err
 		}
-		if tried.mayHaveHappened { // and nobody remembers it
-			return answer, failure(Unknown, "%s", failed.Text)
+		if retries.mayBeApplied { // and no gateway remembers the outcome
+			return response, newError(Unknown, "%s", callErr.Text)
 		}
-		if _, err := client.open(ctx, session, began); err != nil {
-			return answer, err
+		if _, err := client.open(ctx, session, started); err != nil {
+			return response, err
 		}
 	}
 }
 
-// open returns a session other than the one that has ended.
-func (client *calls) open(ctx context.Context, ended string, began time.Time) (string, error) {
+// open returns the current session, and opens a new one if there is none or it equals ended.
+func (client *calls) open(ctx context.Context, ended string, started time.Time) (string, error) {
 	if session := client.sessionOtherThan(ended); session != "" {
 		return session, nil
 	}
-	waiting, cancel := context.WithTimeout(ctx, newAttempts(client.site, client.timeout, false).since(began, 0).left())
+	waitCtx, cancel := context.WithTimeout(ctx, newAttempts(client.site, client.timeout, false).since(started, 0).remaining())
 	defer cancel()
-	if client.opening.take(waiting) != nil {
-		failed := failure(Unavailable, "nothing was sent: no gateway opened a session in time")
-		failed.cause = ctx.Err()
-		return "", failed
+	if client.sessionLock.acquire(waitCtx) != nil {
+		callErr := newError(Unavailable, "nothing was sent: no gateway opened a session in time")
+		callErr.cause = ctx.Err()
+		return "", callErr
 	}
-	defer client.opening.pass()
+	defer client.sessionLock.release()
 	if session := client.sessionOtherThan(ended); session != "" {
 		return session, nil
 	}
-	answer, err := readSince(ctx, client, (*gateway).OpenSession, &schema.OpenSessionRequest{}, began)
+	response, err := readSince(ctx, client, (*gateway).OpenSession, &schema.OpenSessionRequest{}, started)
 	client.lock.Lock()
 	defer client.lock.Unlock()
-	client.session = answer.GetSession()
+	client.session = response.GetSession()
 	return client.session, err
 }
 
@@ -122,66 +122,66 @@ func (client *calls) begin() (serial, settled int64) {
 	client.lock.Lock()
 	defer client.lock.Unlock()
 	client.serial++
-	client.unanswered = append(client.unanswered, client.serial)
-	return client.serial, client.unanswered[0] - 1
+	client.pending = append(client.pending, client.serial)
+	return client.serial, client.pending[0] - 1
 }
 
 func (client *calls) end(serial int64) {
 	client.lock.Lock()
 	defer client.lock.Unlock()
-	at, _ := slices.BinarySearch(client.unanswered, serial)
-	client.unanswered = slices.Delete(client.unanswered, at, at+1)
+	index, _ := slices.BinarySearch(client.pending, serial)
+	client.pending = slices.Delete(client.pending, index, index+1)
 }
 
-func identify(request proto.Message, identity *schema.WriteIdentity) {
+func setIdentity(request proto.Message, identity *schema.WriteIdentity) {
 	message := request.ProtoReflect()
 	message.Set(message.Descriptor().Fields().ByName("identity"), protoreflect.ValueOfMessage(identity.ProtoReflect()))
 }
 
-func repeat[Request proto.Message, Answer any](
-	ctx context.Context, tried *attempts, ask method[Request, Answer], request Request,
-) (Answer, error) {
+func callWithRetries[Request proto.Message, Response any](
+	ctx context.Context, retries *attempts, call method[Request, Response], request Request,
+) (Response, error) {
 	for {
-		var answer Answer
-		asked, authorized, err := tried.begin(ctx)
+		var response Response
+		gw, authorized, err := retries.begin(ctx)
 		if err != nil {
-			return answer, err
+			return response, err
 		}
-		within, cancel := context.WithTimeout(authorized, tried.patience(attemptTimeout))
-		answer, err = ask(asked, within, request)
+		attemptCtx, cancel := context.WithTimeout(authorized, retries.responseTimeout(attemptTimeout))
+		response, err = call(gw, attemptCtx, request)
 		cancel()
 		if err == nil {
-			return answer, nil
+			return response, nil
 		}
-		if err := tried.failed(ctx, err, true); err != nil {
-			return answer, err
+		if err := retries.handleFailure(ctx, err, true); err != nil {
+			return response, err
 		}
 	}
 }
 
-// command is sent once: nobody but the gateway that has got it knows whether it was carried out.
+// command sends a command without retrying, because only the gateway that received it knows whether it was executed.
 func command(
 	ctx context.Context, client *calls, request *schema.CommandRequest, within time.Duration,
 ) (*schema.CommandResponse, error) {
 	if err := checkRequest(request); err != nil {
 		return nil, err
 	}
-	tried := newAttempts(client.site, client.timeout, true)
+	retries := newAttempts(client.site, client.timeout, true)
 	for {
-		asked, authorized, err := tried.begin(ctx)
+		gw, authorized, err := retries.begin(ctx)
 		if err != nil {
 			return nil, err
 		}
-		limited, cancel := context.WithTimeout(authorized, within+min(attemptTimeout, tried.left()))
-		answer, err := asked.Command(limited, request)
+		attemptCtx, cancel := context.WithTimeout(authorized, within+min(attemptTimeout, retries.remaining()))
+		response, err := gw.Command(attemptCtx, request)
 		cancel()
 		if err == nil {
-			return answer, nil
+			return response, nil
 		}
-		if failed := errorOf(err); !failed.isNotAuthenticated {
-			return nil, failed
+		if callErr := errorOf(err); !callErr.isNotAuthenticated {
+			return nil, callErr
 		}
-		if err := tried.failed(ctx, err, true); err != nil {
+		if err := retries.handleFailure(ctx, err, true); err != nil {
 			return nil, err
 		}
 	}

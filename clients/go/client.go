@@ -1,5 +1,5 @@
-// Package edgegateway gives programs the store that the gateways of a site share: values, objects of any size, and what
-// changes. They also read the gateway's tags and send commands.
+// Package edgegateway gives programs access to the store that the gateways of a site share: values, objects of any
+// size, and change notifications. It can also read the gateway's tags and send commands.
 package edgegateway
 
 import (
@@ -17,23 +17,26 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// Options of a client.
+// Options configures a Client.
 type Options struct {
-	// Application and Secret are as `gateway app add` printed them.
+	// Application and Secret are the credentials that `gateway app add` printed.
 	Application, Secret string
-	// Authority is the file authority.pem of the site, by which the gateways are known. Without it, those on this machine
-	// are asked without TLS, others with the authorities that the machine knows.
+	// Authority is the path of the site's CA certificate, authority.pem, which is used to verify the gateways. If it
+	// is empty, the client connects to loopback addresses without TLS, and verifies other gateways with the system's
+	// CAs.
 	Authority string
-	// Timeout of each call, including connecting, logging in and retries: 30 s. For lists, streams, uploads and downloads,
-	// it is the longest time without progress. The context of a call can end it earlier.
+	// Timeout limits each call, including connecting, logging in and retries. The default is 30 s. For lists, streams,
+	// uploads and downloads, it is the longest time without progress. A call's context can cancel it earlier.
 	Timeout time.Duration
 }
 
-// Client asks the first of its gateways that answers. Reads and writes are repeated, elsewhere too, until somebody
-// answers or the time is over; each write is done once. What fails is an *Error. Any number of goroutines can use it.
+// Client sends requests to the first of its gateways that responds. It retries reads and writes, on other gateways
+// too, until one responds or the call times out; each write is applied only once. A failed call returns an *Error. A
+// Client is safe for concurrent use.
 type Client struct{ calls *calls }
 
-// NewClient connects when it is asked for the first time. Addresses are such as "10.0.0.11:7410"; 7410 can be left out.
+// NewClient returns a client that connects on its first call. An address has the form "10.0.0.11:7410"; the port
+// defaults to 7410.
 func NewClient(options Options, addresses ...string) (*Client, error) {
 	site, err := newGateways(addresses, options)
 	if err != nil {
@@ -42,44 +45,44 @@ func NewClient(options Options, addresses ...string) (*Client, error) {
 	if options.Timeout == 0 {
 		options.Timeout = 30 * time.Second
 	}
-	return &Client{&calls{site: site, timeout: options.Timeout, opening: make(turn, 1)}}, nil
+	return &Client{&calls{site: site, timeout: options.Timeout, sessionLock: make(semaphore, 1)}}, nil
 }
 
-// Close ends what is under way.
+// Close closes the connections and cancels all calls in progress.
 func (client *Client) Close() error { return client.calls.site.close() }
 
-// ReadOption of a call that reads.
+// ReadOption is an option for calls that read.
 type ReadOption int
 
-// MayBeOld allows an answer that is as a rule less than 2 s old, and there without a majority of the gateways too.
+// MayBeOld allows a stale response, normally less than 2 s old. It also works without a majority of the gateways.
 const MayBeOld ReadOption = 1
 
 func freshness(options []ReadOption) *schema.Freshness {
-	found := schema.Freshness_FRESHNESS_NEWEST
+	result := schema.Freshness_FRESHNESS_NEWEST
 	for _, option := range options {
 		if option == MayBeOld {
-			found = schema.Freshness_FRESHNESS_MAY_BE_OLD
+			result = schema.Freshness_FRESHNESS_MAY_BE_OLD
 		}
 	}
-	return &found
+	return &result
 }
 
-// Read fails with NotFound where the key is not there.
+// Read returns the entry for a key. It fails with NotFound if the key does not exist.
 func (client *Client) Read(ctx context.Context, key string, options ...ReadOption) (Entry, error) {
-	answer, err := read(ctx, client.calls, (*gateway).Read, &schema.ReadRequest{Key: &key, Freshness: freshness(options)})
+	response, err := read(ctx, client.calls, (*gateway).Read, &schema.ReadRequest{Key: &key, Freshness: freshness(options)})
 	if err != nil {
 		return Entry{}, err
 	}
-	return entryOf(answer.Entry), nil
+	return entryOf(response.Entry), nil
 }
 
-// ReadMany gives entries in the order of the keys; nil for one that is not there. Entries that exceed one response
-// (4 MiB) are read in several requests, and can then be of several revisions.
+// ReadMany returns the entries in the order of the keys, with nil for a missing key. Entries that exceed one response
+// (4 MiB) are read in several requests, and can then come from different revisions.
 func (client *Client) ReadMany(ctx context.Context, keys []string, options ...ReadOption) ([]*Entry, error) {
 	request := &schema.ReadManyRequest{Keys: keys, Freshness: freshness(options)}
-	answer, err := read(ctx, client.calls, (*gateway).ReadMany, request)
-	failed, _ := errors.AsType[*Error](err)
-	if failed != nil && len(keys) > 1 && failed.Field == "keys" && failed.Expected == "fewer keys in one call" {
+	response, err := read(ctx, client.calls, (*gateway).ReadMany, request)
+	callErr, _ := errors.AsType[*Error](err)
+	if callErr != nil && len(keys) > 1 && callErr.Field == "keys" && callErr.Expected == "fewer keys in one call" {
 		first, err := client.ReadMany(ctx, keys[:len(keys)/2], options...)
 		if err != nil {
 			return nil, err
@@ -93,73 +96,73 @@ func (client *Client) ReadMany(ctx context.Context, keys []string, options ...Re
 	if err != nil {
 		return nil, err
 	}
-	found := make([]*Entry, len(answer.Entries))
-	for at, message := range answer.Entries {
+	entries := make([]*Entry, len(response.Entries))
+	for index, message := range response.Entries {
 		if message.GetAddress().Revision != nil {
 			entry := entryOf(message)
-			found[at] = &entry
+			entries[index] = &entry
 		}
 	}
-	return found, nil
+	return entries, nil
 }
 
-// Watch tells what changes from now on under keys that begin so; without prefixes, everywhere. It ends with the context.
-// It fails with Unavailable after Options.Timeout without any gateway.
+// Watch reports changes from now on to keys with these prefixes, or to all keys if there are none. The watch ends with
+// the context. It fails with Unavailable if no gateway is reachable for Options.Timeout.
 func (client *Client) Watch(ctx context.Context, prefixes ...string) (*Watch, error) {
 	return openWatch(ctx, client.calls, nil, prefixes)
 }
 
-// WatchFrom begins at a revision. It fails with Compacted where that is too far back.
+// WatchFrom is like Watch, but starts at a revision. It fails with Compacted if that revision is no longer retained.
 func (client *Client) WatchFrom(ctx context.Context, revision int64, prefixes ...string) (*Watch, error) {
 	return openWatch(ctx, client.calls, &revision, prefixes)
 }
 
-// Write returns the revision. A value above 256 KiB is Invalid: upload it as an object.
+// Write writes a key and returns the revision. A value above 256 KiB fails with Invalid: upload it as an object.
 func (client *Client) Write(ctx context.Context, write Write) (int64, error) {
 	message, err := write.message("write")
 	if err != nil {
 		return 0, err
 	}
-	answer, err := change(ctx, client.calls, (*gateway).writeShared, &schema.WriteRequest{Write: message})
-	return answer.GetRevision(), err
+	response, err := mutate(ctx, client.calls, (*gateway).writeShared, &schema.WriteRequest{Write: message})
+	return response.GetRevision(), err
 }
 
-// WriteMany writes all or none, at one revision.
+// WriteMany writes the keys atomically and returns their common revision.
 func (client *Client) WriteMany(ctx context.Context, writes ...Write) (int64, error) {
 	request := &schema.WriteManyRequest{}
-	for at, write := range writes {
-		message, err := write.message(fmt.Sprintf("writes[%d]", at))
+	for index, write := range writes {
+		message, err := write.message(fmt.Sprintf("writes[%d]", index))
 		if err != nil {
 			return 0, err
 		}
 		request.Writes = append(request.Writes, message)
 	}
-	answer, err := change(ctx, client.calls, (*gateway).WriteMany, request)
-	return answer.GetRevision(), err
+	response, err := mutate(ctx, client.calls, (*gateway).WriteMany, request)
+	return response.GetRevision(), err
 }
 
-// Delete says whether the key was there.
+// Delete deletes a key and reports whether it existed.
 func (client *Client) Delete(ctx context.Context, key string) (bool, error) {
 	return client.delete(ctx, &schema.DeleteRequest{Key: &key})
 }
 
-// DeleteIf fails with Changed where the key has another revision.
+// DeleteIf is like Delete, but fails with Changed if the key has a different revision.
 func (client *Client) DeleteIf(ctx context.Context, key string, revision int64) (bool, error) {
 	return client.delete(ctx, &schema.DeleteRequest{Key: &key, IfRevision: &revision})
 }
 
 func (client *Client) delete(ctx context.Context, request *schema.DeleteRequest) (bool, error) {
-	answer, err := change(ctx, client.calls, (*gateway).Delete, request)
-	return answer.GetWasThere(), err
+	response, err := mutate(ctx, client.calls, (*gateway).Delete, request)
+	return response.GetWasThere(), err
 }
 
-// DeleteMany deletes all at one revision, and says how many were there.
+// DeleteMany deletes the keys at one revision, and returns how many of them existed.
 func (client *Client) DeleteMany(ctx context.Context, keys ...string) (int64, error) {
-	answer, err := change(ctx, client.calls, (*gateway).DeleteMany, &schema.DeleteManyRequest{Keys: keys})
-	return answer.GetCount(), err
+	response, err := mutate(ctx, client.calls, (*gateway).DeleteMany, &schema.DeleteManyRequest{Keys: keys})
+	return response.GetCount(), err
 }
 
-// Transact says whether all conditions held: then `then` was done, else `otherwise`.
+// Transact executes `then` if all conditions hold, or else `otherwise`, and reports whether they held.
 func (client *Client) Transact(ctx context.Context, conditions []Condition, then, otherwise []Operation) (bool, error) {
 	request := &schema.TransactRequest{}
 	for _, condition := range conditions {
@@ -172,32 +175,33 @@ func (client *Client) Transact(ctx context.Context, conditions []Condition, then
 	if request.Otherwise, err = operationsTo(otherwise, "otherwise"); err != nil {
 		return false, err
 	}
-	answer, err := change(ctx, client.calls, (*gateway).Transact, request)
-	return answer.GetHeld(), err
+	response, err := mutate(ctx, client.calls, (*gateway).Transact, request)
+	return response.GetHeld(), err
 }
 
-func operationsTo(operations []Operation, branch string) (found []*schema.Operation, err error) {
-	for at, operation := range operations {
-		message, err := operation.operation(fmt.Sprintf("%s[%d]", branch, at))
+func operationsTo(operations []Operation, branch string) (converted []*schema.Operation, err error) {
+	for index, operation := range operations {
+		message, err := operation.operation(fmt.Sprintf("%s[%d]", branch, index))
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, message)
+		converted = append(converted, message)
 	}
-	return found, nil
+	return converted, nil
 }
 
-// Lease keeps keys for as long as the program lives, and up to `life` longer. Lease.Check and Lease.Lost report its loss.
-func (client *Client) Lease(ctx context.Context, life time.Duration) (*Lease, error) {
-	return openLease(ctx, client.calls, life)
+// Lease acquires a lease, whose keys exist while the program runs and for up to ttl afterwards. Lease.Check and
+// Lease.Lost report its loss.
+func (client *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	return openLease(ctx, client.calls, ttl)
 }
 
-// Upload an object of up to 16 GiB.
+// Upload stores the content of source as an object of up to 16 GiB.
 func (client *Client) Upload(ctx context.Context, object Object, source io.Reader) (Entry, error) {
 	return upload(ctx, client.calls, object, source)
 }
 
-// UploadFile with this path.
+// UploadFile stores the file at path as an object.
 func (client *Client) UploadFile(ctx context.Context, object Object, path string) (Entry, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -207,58 +211,58 @@ func (client *Client) UploadFile(ctx context.Context, object Object, path string
 	return upload(ctx, client.calls, object, file)
 }
 
-// Download an object or a value. Where it fails with Damaged, discard what was written.
+// Download writes an object or a value to target. If it fails with Damaged, discard the data written.
 func (client *Client) Download(ctx context.Context, key string, target io.Writer) (Entry, error) {
 	return download(ctx, client.calls, key, nil, target)
 }
 
-// DownloadFile makes a file that is there as a whole at the end.
+// DownloadFile downloads to a file, which appears at path only when it is complete.
 func (client *Client) DownloadFile(ctx context.Context, key, path string) (Entry, error) {
 	return downloadFile(ctx, client.calls, key, nil, path)
 }
 
-// DownloadVersion is as DownloadFile, of an entry that Versions gave.
+// DownloadVersion is like DownloadFile, for an entry that Versions returned.
 func (client *Client) DownloadVersion(ctx context.Context, version Entry, path string) (Entry, error) {
 	return downloadFile(ctx, client.calls, version.Key, &version.Revision, path)
 }
 
-// Open an object for whatever reads files. It can be read until the context ends.
+// Open opens an object for reading like a file. It can be read until the context ends.
 func (client *Client) Open(ctx context.Context, key string) (*File, error) {
 	return openFile(ctx, client.calls, key, nil)
 }
 
-// Versions of an object, newest first.
+// Versions returns the versions of an object, newest first.
 func (client *Client) Versions(ctx context.Context, key string) ([]Entry, error) {
-	answer, err := read(ctx, client.calls, (*gateway).ListVersions, &schema.ListVersionsRequest{Key: &key})
+	response, err := read(ctx, client.calls, (*gateway).ListVersions, &schema.ListVersionsRequest{Key: &key})
 	if err != nil {
 		return nil, err
 	}
-	found := make([]Entry, len(answer.Entries))
-	for at, message := range answer.Entries {
-		found[at] = entryOf(message)
+	entries := make([]Entry, len(response.Entries))
+	for index, message := range response.Entries {
+		entries[index] = entryOf(message)
 	}
-	return found, nil
+	return entries, nil
 }
 
-// Tags that match, such as "press/*"; without a pattern, all that the application may see.
+// Tags returns the tags that match a pattern such as "press/*", or without a pattern all that the application may see.
 func (client *Client) Tags(ctx context.Context, match ...string) iter.Seq2[Tag, error] {
 	return pages(tagOf, func(token string) ([]*schema.TagDescription, string, error) {
 		request := &schema.ListTagsRequest{Match: match, PageToken: optional(token)}
-		answer, err := read(ctx, client.calls, (*gateway).ListTags, request)
-		return answer.GetTags(), answer.GetNextPageToken(), err
+		response, err := read(ctx, client.calls, (*gateway).ListTags, request)
+		return response.GetTags(), response.GetNextPageToken(), err
 	})
 }
 
-// ReadTags gives readings in the order of the tags.
+// ReadTags returns the current readings, in the order of the tags.
 func (client *Client) ReadTags(ctx context.Context, tags ...string) ([]Reading, error) {
-	answer, err := read(ctx, client.calls, (*gateway).ReadTags, &schema.ReadTagsRequest{Tags: tags})
+	response, err := read(ctx, client.calls, (*gateway).ReadTags, &schema.ReadTagsRequest{Tags: tags})
 	if err != nil {
 		return nil, err
 	}
-	return readingsOf(answer.Readings)
+	return readingsOf(response.Readings)
 }
 
-// SubscribeTags tells all values first, then what changes, once a second at most.
+// SubscribeTags yields all current values first, then the changes, at most once a second.
 func (client *Client) SubscribeTags(ctx context.Context, match ...string) iter.Seq2[TagUpdate, error] {
 	return func(yield func(TagUpdate, error) bool) {
 		request := &schema.SubscribeTagsRequest{Match: match}
@@ -274,7 +278,7 @@ func (client *Client) SubscribeTags(ctx context.Context, match ...string) iter.S
 	}
 }
 
-// History tells what was, in order.
+// History yields recorded readings, in order.
 func (client *Client) History(ctx context.Context, history History) iter.Seq2[Reading, error] {
 	return func(yield func(Reading, error) bool) {
 		request := &schema.ReadHistoryRequest{
@@ -299,7 +303,8 @@ func (client *Client) History(ctx context.Context, history History) iter.Seq2[Re
 	}
 }
 
-// Command sets a tag, once, and not later than within; 0: 10 s. It fails with Unknown where no answer came.
+// Command writes a tag. The command is executed at most once, and only before within has elapsed (0 means 10 s). It
+// fails with Unknown if no response arrives.
 func (client *Client) Command(ctx context.Context, tag string, value any, within time.Duration) (CommandResult, error) {
 	if within == 0 {
 		within = 10 * time.Second
@@ -310,6 +315,6 @@ func (client *Client) Command(ctx context.Context, tag string, value any, within
 	}
 	id := rand.Text()
 	request := &schema.CommandRequest{Tag: &tag, Value: message, Id: &id, Within: durationpb.New(within)}
-	answer, err := command(ctx, client.calls, request, within)
-	return CommandResult{answer.GetId(), answer.GetState(), answer.GetReason()}, err
+	response, err := command(ctx, client.calls, request, within)
+	return CommandResult{response.GetId(), response.GetState(), response.GetReason()}, err
 }

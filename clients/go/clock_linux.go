@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// uptime is a monotonic time that includes the time during which the machine was suspended. That of time.Now does not.
+// uptime returns a monotonic time that, unlike time.Now, includes the time during which the machine was suspended.
 func uptime() time.Duration {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &now); err != nil {

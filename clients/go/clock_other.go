@@ -9,17 +9,17 @@ import (
 
 var clock = struct {
 	sync.Mutex
-	read    time.Time
-	elapsed time.Duration
-}{read: time.Now()}
+	lastRead time.Time
+	elapsed  time.Duration
+}{lastRead: time.Now()}
 
-// uptime is a monotonic time that includes the time during which the machine was suspended. Only the wall clock shows a
-// suspend on every system, so it advances by whichever clock advanced more.
+// uptime returns a monotonic time that includes the time during which the machine was suspended. Only the wall clock
+// shows a suspend on every system, so the result advances by whichever clock advanced more.
 func uptime() time.Duration {
 	clock.Lock()
 	defer clock.Unlock()
 	now := time.Now()
-	clock.elapsed += max(now.Sub(clock.read), now.Round(0).Sub(clock.read.Round(0)))
-	clock.read = now
+	clock.elapsed += max(now.Sub(clock.lastRead), now.Round(0).Sub(clock.lastRead.Round(0)))
+	clock.lastRead = now
 	return clock.elapsed
 }

@@ -9,52 +9,52 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Labels are texts, numbers, true or false, or a time.Time. Those that come from the store are string, int64, float64,
-// bool or time.Time.
+// Labels maps label names to strings, numbers, booleans or time.Time values. Values read from the store are string,
+// int64, float64, bool or time.Time.
 type Labels map[string]any
 
-// Entry is one key with what it holds: a value, or an object, which is read as a file.
+// Entry is a key and its content: a value, or an object, which is read like a file.
 type Entry struct {
 	Key string
-	// Revision of the last change.
+	// Revision is the revision of the last change.
 	Revision int64
-	// Value is nil for an object, and where only keys were asked for.
+	// Value is nil for an object, and if only keys were requested.
 	Value    []byte
 	IsObject bool
-	// Size of an object or a value, in bytes.
+	// Size is the size of the object or value, in bytes.
 	Size int64
-	// SHA256 of an object's whole content.
+	// SHA256 is the hash of an object's entire content.
 	SHA256          []byte
 	ContentType     string
 	Labels          Labels
 	CreatedRevision int64
-	// WrittenAt is zero for what was written without this interface.
+	// WrittenAt is zero if the entry was not written through this API.
 	WrittenAt time.Time
-	// Lease is 0 where the key stays.
+	// Lease is 0 if the key has no lease.
 	Lease int64
 }
 
-// Write is one key to write.
+// Write describes a key to write.
 type Write struct {
 	Key string
-	// Value has up to 256 KiB: upload what is larger.
+	// Value is limited to 256 KiB: upload larger data as an object.
 	Value  []byte
 	Labels Labels
-	// ContentType such as image/png.
+	// ContentType is a media type, such as image/png.
 	ContentType string
-	// IfRevision is set where it is only to be written if the key has this revision, else the call fails with Changed.
-	// Revision(0): only if it is not there.
+	// IfRevision, if set, makes the call fail with Changed unless the key has this revision. Revision(0) requires that
+	// the key does not exist.
 	IfRevision *int64
-	// Lease with which the key goes.
+	// Lease is the ID of a lease. The key is deleted when the lease ends.
 	Lease int64
 }
 
-// Revision is for Write.IfRevision and its like.
+// Revision returns a pointer to revision, for Write.IfRevision and similar fields.
 func Revision(revision int64) *int64 { return &revision }
 
 // Operation is part of a transaction: a Write or a Delete.
 type Operation interface {
-	operation(place string) (*schema.Operation, error)
+	operation(field string) (*schema.Operation, error)
 }
 
 // Delete is a key to delete in a transaction.
@@ -64,27 +64,27 @@ func (key Delete) operation(string) (*schema.Operation, error) {
 	return &schema.Operation{Kind: &schema.Operation_Delete{Delete: string(key)}}, nil
 }
 
-func (write Write) operation(place string) (*schema.Operation, error) {
-	message, err := write.message(place + ".write")
+func (write Write) operation(field string) (*schema.Operation, error) {
+	message, err := write.message(field + ".write")
 	return &schema.Operation{Kind: &schema.Operation_Write{Write: message}}, err
 }
 
-// Condition is made by HasRevision or HasValue.
+// Condition is a condition of a transaction. Create one with HasRevision or HasValue.
 type Condition struct{ message *schema.Condition }
 
-// HasRevision: 0 where the key must not be there.
+// HasRevision requires that the key has this revision. 0 requires that the key does not exist.
 func HasRevision(key string, revision int64) Condition {
 	return Condition{&schema.Condition{Key: &key, Expected: &schema.Condition_Revision{Revision: revision}}}
 }
 
-// HasValue is a condition of a transaction.
+// HasValue requires that the key has this value.
 func HasValue(key string, value []byte) Condition {
 	return Condition{&schema.Condition{Key: &key, Expected: &schema.Condition_Value{Value: value}}}
 }
 
-// message: place names the write in its request.
-func (write Write) message(place string) (*schema.Write, error) {
-	if err := checkValue(write.Value, place); err != nil {
+// message converts the write to its protobuf message. field is the write's path in the request, for errors.
+func (write Write) message(field string) (*schema.Write, error) {
+	if err := checkValue(write.Value, field); err != nil {
 		return nil, err
 	}
 	labels, err := labelsTo(write.Labels)
@@ -93,13 +93,13 @@ func (write Write) message(place string) (*schema.Write, error) {
 		ContentType: optional(write.ContentType), Lease: optional(write.Lease),
 	}
 	if message.Value == nil {
-		message.Value = []byte{} // else it would be unset
+		message.Value = []byte{} // nil would leave the field unset
 	}
 	return message, err
 }
 
 func entryOf(message *schema.Entry) Entry {
-	found := Entry{
+	entry := Entry{
 		Key:             message.GetAddress().GetKey(),
 		Revision:        message.GetAddress().GetRevision(),
 		Value:           message.Value,
@@ -112,13 +112,13 @@ func entryOf(message *schema.Entry) Entry {
 		WrittenAt:       timeOf(message.WrittenAt),
 		Lease:           message.GetLease(),
 	}
-	if found.IsObject {
-		found.Size = message.Object.GetSize()
+	if entry.IsObject {
+		entry.Size = message.Object.GetSize()
 	}
 	for name, value := range message.Labels {
-		found.Labels[name] = labelOf(value)
+		entry.Labels[name] = labelOf(value)
 	}
-	return found
+	return entry
 }
 
 func labelOf(value *schema.LabelValue) any {
@@ -134,7 +134,7 @@ func labelOf(value *schema.LabelValue) any {
 	case *schema.LabelValue_Time:
 		return timeOf(kind.Time)
 	}
-	return nil // of a kind that a later gateway has
+	return nil // a type added by a newer gateway
 }
 
 func labelTo(name string, value any) (*schema.LabelValue, error) {
@@ -157,25 +157,25 @@ func labelTo(name string, value any) (*schema.LabelValue, error) {
 	case time.Time:
 		return &schema.LabelValue{Kind: &schema.LabelValue_Time{Time: timestamppb.New(value)}}, nil
 	}
-	failed := failure(Invalid, "label %s: found %T, expected string, int, int64, float64, bool or time.Time", name, value)
-	failed.Field, failed.Found = fmt.Sprintf("labels[%s]", name), fmt.Sprintf("%T", value)
-	failed.Expected = "string, int, int64, float64, bool or time.Time"
-	return nil, failed
+	callErr := newError(Invalid, "label %s: found %T, expected string, int, int64, float64, bool or time.Time", name, value)
+	callErr.Field, callErr.Found = fmt.Sprintf("labels[%s]", name), fmt.Sprintf("%T", value)
+	callErr.Expected = "string, int, int64, float64, bool or time.Time"
+	return nil, callErr
 }
 
 func labelsTo(labels Labels) (map[string]*schema.LabelValue, error) {
-	found := make(map[string]*schema.LabelValue, len(labels))
+	messages := make(map[string]*schema.LabelValue, len(labels))
 	for name, value := range labels {
 		message, err := labelTo(name, value)
 		if err != nil {
 			return nil, err
 		}
-		found[name] = message
+		messages[name] = message
 	}
-	return found, nil
+	return messages, nil
 }
 
-// optional leaves out what is zero.
+// optional returns a pointer to value, or nil for the zero value.
 func optional[Value comparable](value Value) *Value {
 	var zero Value
 	if value == zero {

@@ -11,54 +11,56 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Kind is why a call failed: `errors.Is(err, edgegateway.NotFound)`.
+// Kind is the reason why a call failed. Test it with errors.Is(err, edgegateway.NotFound).
 type Kind string
 
 const (
-	// Invalid: something in the request cannot be. Error.Field says what.
+	// Invalid means that the request is invalid. Error.Field names the offending field.
 	Invalid Kind = "invalid"
-	// NotFound: there is no such key, version or lease.
+	// NotFound means that there is no such key, version or lease.
 	NotFound Kind = "not found"
-	// Changed: somebody else changed the key meanwhile. Read it again, then decide anew.
+	// Changed means that another client has changed the key in the meantime. Read it again before retrying.
 	Changed Kind = "changed meanwhile"
-	// Denied: the application may not do this, or nobody knows its id and secret.
+	// Denied means that the application is not permitted to do this, or its ID or secret is not recognised.
 	Denied Kind = "denied"
-	// Full: a quota, a rate or the disk.
+	// Full means that a quota or rate limit was exceeded, or the disk is full.
 	Full Kind = "full"
-	// Unavailable: no gateway answered in time. Nothing happened.
+	// Unavailable means that no gateway responded in time. The request had no effect.
 	Unavailable Kind = "unavailable"
-	// Unknown: no gateway said how it went. Read what is there before you do it again.
+	// Unknown means that the request may have been applied. Read the current state before retrying.
 	Unknown Kind = "unknown: it may have happened"
-	// Compacted: the changes from that revision on are no longer kept. Read the keys again, and watch from there.
+	// Compacted means that the changes from that revision are no longer retained. Read the keys again and watch from
+	// the new revision.
 	Compacted Kind = "compacted"
-	// Damaged: content did not arrive as it was sent.
+	// Damaged means that the content was corrupted in transfer.
 	Damaged Kind = "damaged"
 )
 
 func (kind Kind) Error() string { return string(kind) }
 
-// Error is what failed calls return.
+// Error is the error that a failed call returns.
 type Error struct {
 	Kind Kind
 	Text string
-	// Of the request, such as "write.key", with what it has and what it should have; empty where that is not known.
+	// Field is the offending field of the request, such as "write.key"; Found and Expected describe its actual and
+	// expected value. Each is empty if unknown.
 	Field, Found, Expected string
 
 	cause              error
 	isNotAuthenticated bool
-	isSilent           bool
+	isTimeout          bool
 }
 
-func (failed *Error) Error() string { return failed.Text }
+func (callErr *Error) Error() string { return callErr.Text }
 
-// Is compares with a Kind.
-func (failed *Error) Is(target error) bool { return target == failed.Kind }
+// Is reports whether target is the error's Kind.
+func (callErr *Error) Is(target error) bool { return target == callErr.Kind }
 
-// Unwrap gives the error of a context that ended.
-func (failed *Error) Unwrap() error { return failed.cause }
+// Unwrap returns the context's error if the call failed because its context ended.
+func (callErr *Error) Unwrap() error { return callErr.cause }
 
-func failure(kind Kind, format string, words ...any) *Error {
-	return &Error{Kind: kind, Text: fmt.Sprintf(format, words...)}
+func newError(kind Kind, format string, args ...any) *Error {
+	return &Error{Kind: kind, Text: fmt.Sprintf(format, args...)}
 }
 
 var kindByReason = map[schema.Reason]Kind{
@@ -72,7 +74,7 @@ var kindByReason = map[schema.Reason]Kind{
 	schema.Reason_REASON_COMPACTED:   Compacted,
 }
 
-// Where what answered is no gateway, or gRPC itself.
+// kindByCode classifies errors from gRPC itself, or from a peer that is not a gateway.
 var kindByCode = map[codes.Code]Kind{
 	codes.InvalidArgument:   Invalid,
 	codes.Unimplemented:     Invalid,
@@ -82,48 +84,48 @@ var kindByCode = map[codes.Code]Kind{
 	codes.ResourceExhausted: Full,
 }
 
-// errorOf says what gRPC means. Where nobody knows whether it happened: Unknown.
+// errorOf converts a gRPC error to an *Error. Its Kind is Unknown if the request may have been applied.
 func errorOf(err error) *Error {
-	var known *Error
-	if errors.As(err, &known) {
-		return known
+	var sdkErr *Error
+	if errors.As(err, &sdkErr) {
+		return sdkErr
 	}
 	if errors.Is(err, io.EOF) {
-		return failure(Unknown, "the gateway ended the stream")
+		return newError(Unknown, "the gateway ended the stream")
 	}
-	said := status.Convert(err)
-	failed := &Error{Text: said.Message(), Kind: kindByCode[said.Code()]}
-	if failed.Text == "" {
-		failed.Text = said.Code().String()
+	grpcStatus := status.Convert(err)
+	callErr := &Error{Text: grpcStatus.Message(), Kind: kindByCode[grpcStatus.Code()]}
+	if callErr.Text == "" {
+		callErr.Text = grpcStatus.Code().String()
 	}
-	failed.isNotAuthenticated = said.Code() == codes.Unauthenticated
-	for _, detail := range said.Details() {
-		if fault, isFault := detail.(*schema.Fault); isFault && !failed.isNotAuthenticated {
-			failed.take(fault)
+	callErr.isNotAuthenticated = grpcStatus.Code() == codes.Unauthenticated
+	for _, detail := range grpcStatus.Details() {
+		if fault, isFault := detail.(*schema.Fault); isFault && !callErr.isNotAuthenticated {
+			callErr.setFault(fault)
 		}
 	}
-	if failed.Kind == "" {
-		failed.Kind = Unknown
+	if callErr.Kind == "" {
+		callErr.Kind = Unknown
 	}
-	return failed
+	return callErr
 }
 
-// errorOfStatus is as errorOf, for what a gateway says itself.
+// errorOfStatus converts a gateway's error status to an *Error.
 func errorOfStatus(status *schema.ErrorStatus) *Error {
-	failed := &Error{Text: status.GetMessage()}
+	callErr := &Error{Text: status.GetMessage()}
 	for _, detail := range status.GetDetails() {
 		fault := &schema.Fault{}
 		if detail.UnmarshalTo(fault) == nil {
-			failed.take(fault)
+			callErr.setFault(fault)
 		}
 	}
-	if failed.Kind == "" {
-		failed.Kind = Unknown
+	if callErr.Kind == "" {
+		callErr.Kind = Unknown
 	}
-	return failed
+	return callErr
 }
 
-func (failed *Error) take(fault *schema.Fault) {
-	failed.Kind = kindByReason[fault.GetReason()]
-	failed.Field, failed.Found, failed.Expected = fault.GetField(), fault.GetFound(), fault.GetExpected()
+func (callErr *Error) setFault(fault *schema.Fault) {
+	callErr.Kind = kindByReason[fault.GetReason()]
+	callErr.Field, callErr.Found, callErr.Expected = fault.GetField(), fault.GetFound(), fault.GetExpected()
 }

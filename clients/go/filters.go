@@ -2,46 +2,46 @@ package edgegateway
 
 import "edgegateway/schema"
 
-// Filter is what entries must be like: Label("line").Is(3), joined by All, Any and Not.
+// Filter is a condition on entries, such as Label("line").Is(3). Combine filters with All, Any and Not.
 type Filter struct {
 	message *schema.Filter
 	err     error
 }
 
-// Label is one of entries to compare; or "@key", "@size", "@content_type", "@written_at".
+// Label is the name of a label to compare, or one of "@key", "@size", "@content_type" and "@written_at".
 type Label string
 
-// Is compares by value: 3 is 3.0.
+// Is matches if the label equals value. Numbers are compared by value: 3 equals 3.0.
 func (name Label) Is(value any) Filter {
 	return name.compare(schema.Comparison_COMPARISON_EQUAL, value)
 }
 
-// Below is <.
+// Below matches if the label is less than value.
 func (name Label) Below(value any) Filter {
 	return name.compare(schema.Comparison_COMPARISON_LESS, value)
 }
 
-// AtMost is <=.
+// AtMost matches if the label is less than or equal to value.
 func (name Label) AtMost(value any) Filter {
 	return name.compare(schema.Comparison_COMPARISON_LESS_OR_EQUAL, value)
 }
 
-// Above is >.
+// Above matches if the label is greater than value.
 func (name Label) Above(value any) Filter {
 	return name.compare(schema.Comparison_COMPARISON_GREATER, value)
 }
 
-// AtLeast is >=.
+// AtLeast matches if the label is greater than or equal to value.
 func (name Label) AtLeast(value any) Filter {
 	return name.compare(schema.Comparison_COMPARISON_GREATER_OR_EQUAL, value)
 }
 
-// BeginsWith is for texts.
+// BeginsWith matches if the label is a string that starts with text.
 func (name Label) BeginsWith(text string) Filter {
 	return name.compare(schema.Comparison_COMPARISON_PREFIX, text)
 }
 
-// Exists, whatever it says.
+// Exists matches if the label is present, with any value.
 func (name Label) Exists() Filter { return name.compare(schema.Comparison_COMPARISON_EXISTS, nil) }
 
 func (name Label) compare(comparison schema.Comparison, value any) Filter {
@@ -54,30 +54,30 @@ func (name Label) compare(comparison schema.Comparison, value any) Filter {
 	return Filter{&schema.Filter{Kind: &schema.Filter_Label{Label: condition}}, err}
 }
 
-// All of them hold.
+// All matches if all of the filters match.
 func All(filters ...Filter) Filter {
 	joined, err := join(filters)
 	return Filter{&schema.Filter{Kind: &schema.Filter_All{All: joined}}, err}
 }
 
-// Any of them holds.
+// Any matches if at least one of the filters matches.
 func Any(filters ...Filter) Filter {
 	joined, err := join(filters)
 	return Filter{&schema.Filter{Kind: &schema.Filter_Any{Any: joined}}, err}
 }
 
-// Not is true where the other one is not.
+// Not matches if filter does not.
 func Not(filter Filter) Filter {
 	return Filter{&schema.Filter{Kind: &schema.Filter_Not{Not: filter.message}}, filter.err}
 }
 
 func join(filters []Filter) (*schema.Filters, error) {
 	joined := &schema.Filters{}
-	for _, one := range filters {
-		if one.err != nil {
-			return nil, one.err
+	for _, filter := range filters {
+		if filter.err != nil {
+			return nil, filter.err
 		}
-		joined.Filters = append(joined.Filters, one.message)
+		joined.Filters = append(joined.Filters, filter.message)
 	}
 	return joined, nil
 }

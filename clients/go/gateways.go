@@ -25,11 +25,11 @@ import (
 )
 
 const (
-	defaultPort    = "7410"          // of a gateway that nobody gave another one
-	connectTimeout = 3 * time.Second // until another gateway is tried
+	defaultPort    = "7410"          // used if an address has no port
+	connectTimeout = 3 * time.Second // before the client tries another gateway
 )
 
-// gateway is one of a site, with all its methods. It connects when it is asked for the first time.
+// gateway is the connection to one gateway of a site, with all its gRPC methods. It connects on first use.
 type gateway struct {
 	schema.StorageServiceClient
 	schema.ObjectServiceClient
@@ -39,18 +39,18 @@ type gateway struct {
 	address    string
 	connection *grpc.ClientConn
 	writes     sharedWrites
-	login      turn // taken during a login, so that concurrent calls share it
+	login      semaphore // held during a login, so that concurrent calls share it
 }
 
-// newGateway: `roots` are the authorities of the site, nil those that the machine knows.
+// newGateway creates a gateway without connecting. roots are the site's CAs; nil selects the system's.
 func newGateway(address string, roots *x509.CertPool) (*gateway, error) {
 	security := credentials.NewClientTLSFromCert(roots, "")
-	if roots == nil && isHere(address) {
+	if roots == nil && isLoopback(address) {
 		security = insecure.NewCredentials()
 	}
 	connection, err := grpc.NewClient(address,
 		grpc.WithTransportCredentials(security),
-		grpc.WithDisableRetry(), // it would repeat without asking
+		grpc.WithDisableRetry(), // only the SDK decides when to retry
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second},
@@ -66,48 +66,49 @@ func newGateway(address string, roots *x509.CertPool) (*gateway, error) {
 		ApplicationServiceClient: schema.NewApplicationServiceClient(connection),
 		address:                  address,
 		connection:               connection,
-		login:                    make(turn, 1),
+		login:                    make(semaphore, 1),
 	}, nil
 }
 
-// connect returns once the gateway answers. Where it fails, nothing was sent.
-func (asked *gateway) connect(ctx context.Context, limit time.Duration) error {
-	within, cancel := context.WithTimeout(ctx, limit)
+// connect waits until the connection is ready. If it fails, nothing was sent.
+func (gw *gateway) connect(ctx context.Context, timeout time.Duration) error {
+	connectCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		state := asked.connection.GetState()
+		state := gw.connection.GetState()
 		switch state {
 		case connectivity.Ready:
 			return nil
 		case connectivity.Idle:
-			asked.connection.Connect()
+			gw.connection.Connect()
 		case connectivity.TransientFailure:
-			return failure(Unavailable, "%s cannot be reached: %s", asked.address, asked.trouble(within))
+			return newError(Unavailable, "%s cannot be reached: %s", gw.address, gw.connectError(connectCtx))
 		case connectivity.Shutdown:
-			return failure(Invalid, "the client is closed")
+			return newError(Invalid, "the client is closed")
 		}
-		if !asked.connection.WaitForStateChange(within, state) {
-			return failure(Unavailable, "%s did not answer within %s", asked.address, limit.Round(time.Millisecond))
+		if !gw.connection.WaitForStateChange(connectCtx, state) {
+			return newError(Unavailable, "%s did not respond within %s", gw.address, timeout.Round(time.Millisecond))
 		}
 	}
 }
 
-// trouble says why it cannot be reached, such as a wrong certificate: only a call that fails says so.
-func (asked *gateway) trouble(ctx context.Context) string {
-	if _, err := asked.GetKeys(ctx, &schema.GetKeysRequest{}); err != nil {
+// connectError returns why the gateway is unreachable, such as a wrong certificate. gRPC reports this only for a
+// failed call.
+func (gw *gateway) connectError(ctx context.Context) string {
+	if _, err := gw.GetKeys(ctx, &schema.GetKeysRequest{}); err != nil {
 		return errorOf(err).Text
 	}
-	return "now it can"
+	return "the connection failed, but has since recovered"
 }
 
-// gateways asks the first of the addresses, and the next one once that fails.
+// gateways holds the gateways of a site. It uses the first address, and moves to the next when the current one fails.
 type gateways struct {
 	all      []*gateway
-	tokens   tokens
+	tokens   tokenCache
 	isClosed atomic.Bool
 
-	lock sync.Mutex
-	at   int
+	lock  sync.Mutex
+	index int
 }
 
 func newGateways(addresses []string, options Options) (*gateways, error) {
@@ -115,7 +116,7 @@ func newGateways(addresses []string, options Options) (*gateways, error) {
 		return nil, errors.New(`found no address, expected one such as "10.0.0.11:7410"`)
 	}
 	if (options.Application == "") != (options.Secret == "") {
-		return nil, errors.New("found one of Application and Secret, expected both or none")
+		return nil, errors.New("found only one of Application and Secret, expected both or neither")
 	}
 	var roots *x509.CertPool
 	if options.Authority != "" {
@@ -128,17 +129,17 @@ func newGateways(addresses []string, options Options) (*gateways, error) {
 			return nil, fmt.Errorf("%s: found no certificate, expected a PEM file such as authority.pem", options.Authority)
 		}
 	}
-	site := &gateways{tokens: newTokens(options.Application, options.Secret)}
+	site := &gateways{tokens: newTokenCache(options.Application, options.Secret)}
 	for _, text := range addresses {
 		address, err := addressOf(text)
 		if err != nil {
 			return nil, err
 		}
-		one, err := newGateway(address, roots)
+		gw, err := newGateway(address, roots)
 		if err != nil {
 			return nil, fmt.Errorf("address %s: %w", address, err)
 		}
-		site.all = append(site.all, one)
+		site.all = append(site.all, gw)
 	}
 	return site, nil
 }
@@ -146,39 +147,39 @@ func newGateways(addresses []string, options Options) (*gateways, error) {
 func (site *gateways) current() *gateway {
 	site.lock.Lock()
 	defer site.lock.Unlock()
-	return site.all[site.at]
+	return site.all[site.index]
 }
 
-// afterCurrent returns the gateway that many places after the current one.
-func (site *gateways) afterCurrent(places int) *gateway {
+// afterCurrent returns the gateway that is offset positions after the current one.
+func (site *gateways) afterCurrent(offset int) *gateway {
 	site.lock.Lock()
 	defer site.lock.Unlock()
-	return site.all[(site.at+places)%len(site.all)]
+	return site.all[(site.index+offset)%len(site.all)]
 }
 
-// prefer makes a gateway that answered the current one.
-func (site *gateways) prefer(answered *gateway) {
+// prefer makes a gateway that has responded the current one.
+func (site *gateways) prefer(gw *gateway) {
 	site.lock.Lock()
 	defer site.lock.Unlock()
-	site.at = slices.Index(site.all, answered)
+	site.index = slices.Index(site.all, gw)
 }
 
-// leave asks others from now on.
-func (site *gateways) leave(failed *gateway) {
+// failOver moves to the next gateway if the failed one is still current.
+func (site *gateways) failOver(gw *gateway) {
 	site.lock.Lock()
 	defer site.lock.Unlock()
-	if site.all[site.at] == failed {
-		site.at = (site.at + 1) % len(site.all)
+	if site.all[site.index] == gw {
+		site.index = (site.index + 1) % len(site.all)
 	}
 }
 
 func (site *gateways) close() error {
 	site.isClosed.Store(true)
-	var all []error
-	for _, one := range site.all {
-		all = append(all, one.connection.Close())
+	var errs []error
+	for _, gw := range site.all {
+		errs = append(errs, gw.connection.Close())
 	}
-	return errors.Join(all...)
+	return errors.Join(errs...)
 }
 
 var (
@@ -186,7 +187,7 @@ var (
 	hasPort   = regexp.MustCompile(`(^[^:]+|\]):\d+$`)
 )
 
-// addressOf adds the port.
+// addressOf validates an address, and adds the default port if it has none.
 func addressOf(text string) (string, error) {
 	switch {
 	case !isAddress.MatchString(text):
@@ -198,8 +199,8 @@ func addressOf(text string) (string, error) {
 	}
 }
 
-// isHere: TLS is left out for a gateway on this machine that nobody named an authority for.
-func isHere(address string) bool {
+// isLoopback reports whether the address is on this machine. TLS is not used there unless a CA is configured.
+func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }

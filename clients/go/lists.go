@@ -9,11 +9,11 @@ import (
 	"edgegateway/schema"
 )
 
-// Listing has all entries of a list or a query, for "list, then watch".
+// Listing holds all entries of a list or a query, for "list, then watch".
 type Listing struct {
 	Entries []Entry
-	// Revision is that of the oldest page. A watch from Revision + 1 misses nothing, but can repeat a change that a later
-	// page already contained.
+	// Revision is the revision of the oldest page. A watch from Revision + 1 misses nothing, but can repeat a change
+	// that a later page already contained.
 	Revision int64
 }
 
@@ -24,12 +24,12 @@ type entryPage interface {
 	GetRevision() int64
 }
 
-// pager requests the page with this token; an empty one means the first.
+// pager requests the page with this token; an empty token means the first page.
 type pager func(token string) (entryPage, error)
 
-func (ask pager) entries() iter.Seq2[Entry, error] {
+func (fetch pager) entries() iter.Seq2[Entry, error] {
 	return pages(entryOf, func(token string) ([]*schema.Entry, string, error) {
-		page, err := ask(token)
+		page, err := fetch(token)
 		if err != nil {
 			return nil, "", err
 		}
@@ -37,10 +37,10 @@ func (ask pager) entries() iter.Seq2[Entry, error] {
 	})
 }
 
-func (ask pager) listing() (Listing, error) {
+func (fetch pager) listing() (Listing, error) {
 	listing := Listing{Revision: math.MaxInt64}
 	for token := ""; ; {
-		page, err := ask(token)
+		page, err := fetch(token)
 		if err != nil {
 			return Listing{}, err
 		}
@@ -59,17 +59,18 @@ func (client *Client) List(ctx context.Context, prefix string, options ...ReadOp
 	return client.list(ctx, prefix, false, options).entries()
 }
 
-// ListKeys is as List, without values.
+// ListKeys is like List, without values.
 func (client *Client) ListKeys(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[Entry, error] {
 	return client.list(ctx, prefix, true, options).entries()
 }
 
-// ListAll is as List, with the revision after which a watch continues: WatchFrom(ctx, listing.Revision+1, prefix).
+// ListAll is like List, and also returns the revision after which a watch continues: WatchFrom(ctx,
+// listing.Revision+1, prefix).
 func (client *Client) ListAll(ctx context.Context, prefix string, options ...ReadOption) (Listing, error) {
 	return client.list(ctx, prefix, false, options).listing()
 }
 
-// ListAllKeys is as ListAll, without values.
+// ListAllKeys is like ListAll, without values.
 func (client *Client) ListAllKeys(ctx context.Context, prefix string, options ...ReadOption) (Listing, error) {
 	return client.list(ctx, prefix, true, options).listing()
 }
@@ -82,14 +83,14 @@ func (client *Client) list(ctx context.Context, prefix string, keysOnly bool, op
 	}
 }
 
-// Query is what to look for.
+// Query describes the entries to find.
 type Query struct {
 	Prefix string
-	// Where is left out for all entries.
+	// Where filters the entries. The zero value matches all.
 	Where Filter
-	// Sort has labels; one with "-" before it sorts the highest first.
+	// Sort lists the labels to sort by. A leading "-" selects descending order.
 	Sort []string
-	// MinRevision is that of a write which must be in the answer.
+	// MinRevision is the revision of a write that the result must include.
 	MinRevision int64
 	PageSize    int32
 }
@@ -99,7 +100,7 @@ func (client *Client) Query(ctx context.Context, query Query) iter.Seq2[Entry, e
 	return client.query(ctx, query).entries()
 }
 
-// QueryAll is as Query, with the revision after which a watch continues.
+// QueryAll is like Query, and also returns the revision after which a watch continues.
 func (client *Client) QueryAll(ctx context.Context, query Query) (Listing, error) {
 	return client.query(ctx, query).listing()
 }
@@ -122,14 +123,14 @@ func (client *Client) query(ctx context.Context, query Query) pager {
 	}
 }
 
-// pages asks for one after the other, while there is a token for the next.
-func pages[Message, Item any](item func(Message) Item, ask func(string) ([]Message, string, error)) iter.Seq2[Item, error] {
+// pages yields the items of each page, and requests the next page as long as there is a token for it.
+func pages[Message, Item any](item func(Message) Item, fetch func(string) ([]Message, string, error)) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		for token := ""; ; {
-			messages, next, err := ask(token)
+			messages, next, err := fetch(token)
 			if err != nil {
-				var none Item
-				yield(none, err)
+				var zero Item
+				yield(zero, err)
 				return
 			}
 			for _, message := range messages {

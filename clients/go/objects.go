@@ -20,21 +20,21 @@ import (
 const (
 	chunkBytes    = 1 << 20
 	objectKeyMax  = 1024
-	objectSilence = 15 * time.Second   // for the entry, with which a download starts
-	commitPerByte = time.Second / 20e6 // a gateway may have to read all of it once more
+	entryTimeout  = 15 * time.Second   // for the entry, which is the first message of a download
+	commitPerByte = time.Second / 20e6 // a gateway may have to read the entire object again
 )
 
-// Object is what an upload makes.
+// Object describes the object that an upload creates.
 type Object struct {
 	Key string
-	// ContentType such as image/png.
+	// ContentType is a media type, such as image/png.
 	ContentType string
 	Labels      Labels
-	// IfRevision as in Write.
+	// IfRevision has the same meaning as in Write.
 	IfRevision *int64
-	// KeepFor: it is deleted after this time. 0: it stays.
+	// KeepFor is the time after which the object is deleted. 0 keeps it indefinitely.
 	KeepFor time.Duration
-	// LockFor: nobody can delete or replace it before. 0: everybody who may write can.
+	// LockFor is the time during which the object cannot be deleted or replaced. 0 means no lock.
 	LockFor time.Duration
 }
 
@@ -43,9 +43,9 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 	if err != nil {
 		return Entry{}, err
 	}
-	sender := &chunkSender{key: object.Key, tried: newAttempts(client.site, client.timeout, false)}
+	sender := &chunkSender{key: object.Key, retries: newAttempts(client.site, client.timeout, false)}
 	defer sender.close()
-	if sender.tried.needsProbe() { // a small call leaves a frozen gateway
+	if sender.retries.needsProbe() { // a small call fails over if the gateway is frozen
 		if _, err := read(ctx, client, (*gateway).ReadMany, &schema.ReadManyRequest{}); err != nil {
 			return Entry{}, err
 		}
@@ -55,14 +55,14 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 		KeepFor: durationTo(object.KeepFor), LockFor: durationTo(object.LockFor),
 	}
 	var work time.Duration
-	whole, chunk := sha256.New(), make([]byte, chunkBytes)
+	digest, chunk := sha256.New(), make([]byte, chunkBytes)
 	for {
 		size, err := io.ReadFull(source, chunk)
 		if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
 			return Entry{}, err
 		}
 		if size > 0 {
-			whole.Write(chunk[:size])
+			digest.Write(chunk[:size])
 			work += time.Duration(size) * commitPerByte
 			receipt, err := sender.send(ctx, chunk[:size])
 			if err != nil {
@@ -74,63 +74,64 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 			break
 		}
 	}
-	request.Sha256 = whole.Sum(nil)
-	answer, err := changeSince(ctx, client, (*gateway).Commit, request, time.Now(), work)
+	request.Sha256 = digest.Sum(nil)
+	response, err := mutateSince(ctx, client, (*gateway).Commit, request, time.Now(), work)
 	if err != nil {
 		return Entry{}, err
 	}
-	return entryOf(answer.Entry), nil
+	return entryOf(response.Entry), nil
 }
 
-// chunkSender sends one chunk after the other. After a cut, only the one without a receipt goes again.
+// chunkSender sends chunks one at a time. After a disconnect, it resends only the chunk that has no receipt.
 type chunkSender struct {
-	key    string
-	tried  *attempts
-	stream grpc.BidiStreamingClient[schema.PutChunksRequest, schema.PutChunksResponse] // nil while there is none
-	asked  *gateway
-	ctx    context.Context
-	cancel context.CancelCauseFunc
+	key     string
+	retries *attempts
+	stream  grpc.BidiStreamingClient[schema.PutChunksRequest, schema.PutChunksResponse] // nil while no stream is open
+	gw      *gateway
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
 }
 
 func (sender *chunkSender) send(ctx context.Context, data []byte) (*schema.ChunkReceipt, error) {
-	sender.tried.restart(0) // however long the source took
+	sender.retries.restart(0) // time spent reading the source does not count
 	for {
 		if sender.stream == nil {
-			asked, authorized, err := sender.tried.begin(ctx)
+			gw, authorized, err := sender.retries.begin(ctx)
 			if err != nil {
 				return nil, err
 			}
-			// With the key, a site that may not store it refuses the first chunk. The commit refuses a longer one.
+			// Given the key, a site that may not store the object rejects the first chunk. The commit rejects an
+			// overlong key.
 			if len(sender.key) <= objectKeyMax {
 				authorized = metadata.AppendToOutgoingContext(authorized, "object-key-bin", sender.key)
 			}
-			sender.asked = asked
+			sender.gw = gw
 			sender.ctx, sender.cancel = context.WithCancelCause(authorized)
 		}
 		receipt, err := sender.exchange(data)
 		if err == nil {
 			return receipt, nil
 		}
-		err = explained(sender.ctx, err)
+		err = withTimeoutCause(sender.ctx, err)
 		sender.close()
-		if err := sender.tried.failed(ctx, err, true); err != nil {
+		if err := sender.retries.handleFailure(ctx, err, true); err != nil {
 			return nil, err
 		}
 	}
 }
 
 func (sender *chunkSender) exchange(data []byte) (_ *schema.ChunkReceipt, err error) {
-	defer cancelAfter(sender.tried.transfer(), sender.asked.address, sender.cancel).Stop()
+	defer cancelAfter(sender.retries.transferTimeout(), sender.gw.address, sender.cancel).Stop()
 	if sender.stream == nil {
-		if sender.stream, err = sender.asked.PutChunks(sender.ctx); err != nil {
+		if sender.stream, err = sender.gw.PutChunks(sender.ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := sender.stream.Send(&schema.PutChunksRequest{Data: data}); err != nil && err != io.EOF { // then Recv says why
+	if err := sender.stream.Send(&schema.PutChunksRequest{Data: data}); err != nil && err != io.EOF { // on io.EOF, Recv returns the cause
 		return nil, err
 	}
-	answer, err := sender.stream.Recv()
-	return answer.GetReceipt(), err
+	response, err := sender.stream.Recv()
+	return response.GetReceipt(), err
 }
 
 func (sender *chunkSender) close() {
@@ -140,103 +141,103 @@ func (sender *chunkSender) close() {
 	sender.stream, sender.cancel = nil, nil
 }
 
-// contents are the bytes of one version of an object, in order. After a cut they go on where they were.
-type contents struct {
-	ctx     context.Context
-	tried   *attempts
-	request *schema.DownloadRequest
-	heard   *stream[schema.DownloadResponse] // nil while there is none
-	entry   *Entry                           // once it has come
+// objectReader reads one version of an object sequentially. After a disconnect, it resumes at the same offset.
+type objectReader struct {
+	ctx       context.Context
+	retries   *attempts
+	request   *schema.DownloadRequest
+	responses *stream[schema.DownloadResponse] // nil while no stream is open
+	entry     *Entry                           // nil until it has been received
 }
 
-func openContents(ctx context.Context, client *calls, key string, revision *int64, offset int64, length *int64) *contents {
-	return &contents{
-		ctx: ctx, tried: newAttempts(client.site, client.timeout, false),
+func newObjectReader(ctx context.Context, client *calls, key string, revision *int64, offset int64, length *int64) *objectReader {
+	return &objectReader{
+		ctx: ctx, retries: newAttempts(client.site, client.timeout, false),
 		request: &schema.DownloadRequest{
 			Address: &schema.StorageAddress{Key: &key, Revision: revision}, Offset: &offset, Length: length,
 		},
 	}
 }
 
-// next part, or nil for the entry, which comes first; io.EOF at the end.
-func (found *contents) next() ([]byte, error) {
-	found.tried.restart(0) // the caller's time does not count
+// next returns the next part of the content, nil when the entry arrives (which is first), or io.EOF at the end.
+func (reader *objectReader) next() ([]byte, error) {
+	reader.retries.restart(0) // time spent in the caller does not count
 	for {
-		if found.entry != nil && found.request.Length != nil && *found.request.Length == 0 {
+		if reader.entry != nil && reader.request.Length != nil && *reader.request.Length == 0 {
 			return nil, io.EOF
 		}
-		if found.heard == nil {
-			asked, ctx, err := found.tried.begin(found.ctx)
+		if reader.responses == nil {
+			gw, ctx, err := reader.retries.begin(reader.ctx)
 			if err != nil {
 				return nil, err
 			}
-			found.heard = follow(ctx, asked, found.request, (*gateway).Download)
+			reader.responses = newStream(ctx, gw, reader.request, (*gateway).Download)
 		}
 		var wait time.Duration
-		if found.entry == nil {
-			wait = found.tried.patience(objectSilence)
+		if reader.entry == nil {
+			wait = reader.retries.responseTimeout(entryTimeout)
 		} else {
-			wait = found.tried.transfer()
+			wait = reader.retries.transferTimeout()
 		}
-		response, err := found.heard.next(wait)
+		response, err := reader.responses.next(wait)
 		if err == io.EOF {
 			return nil, err
 		}
 		if err != nil {
-			found.close()
-			if err := found.tried.failed(found.ctx, err, true); err != nil {
+			reader.close()
+			if err := reader.retries.handleFailure(reader.ctx, err, true); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		if data, isData := response.Part.(*schema.DownloadResponse_Data); isData {
-			*found.request.Offset += int64(len(data.Data))
-			if found.request.Length != nil {
-				*found.request.Length -= int64(len(data.Data))
+			*reader.request.Offset += int64(len(data.Data))
+			if reader.request.Length != nil {
+				*reader.request.Length -= int64(len(data.Data))
 			}
 			return data.Data, nil
 		}
-		if found.entry == nil { // every retry starts with the entry too, which is no progress
+		if reader.entry == nil { // every retry also starts with the entry, which does not count as progress
 			entry := entryOf(response.GetEntry())
-			found.entry = &entry
-			found.request.Address.Revision = &entry.Revision
+			reader.entry = &entry
+			reader.request.Address.Revision = &entry.Revision
 			return nil, nil
 		}
 	}
 }
 
-func (found *contents) close() {
-	if found.heard != nil {
-		found.heard.close()
-		found.heard = nil
+func (reader *objectReader) close() {
+	if reader.responses != nil {
+		reader.responses.close()
+		reader.responses = nil
 	}
 }
 
 func download(ctx context.Context, client *calls, key string, revision *int64, target io.Writer) (Entry, error) {
-	found := openContents(ctx, client, key, revision, 0, nil)
-	defer found.close()
-	whole := sha256.New()
+	reader := newObjectReader(ctx, client, key, revision, 0, nil)
+	defer reader.close()
+	digest := sha256.New()
 	for {
-		part, err := found.next()
+		part, err := reader.next()
 		if err == io.EOF {
 			break
 		}
 		if err == nil {
-			whole.Write(part)
+			digest.Write(part)
 			_, err = target.Write(part)
 		}
 		if err != nil {
 			return Entry{}, err
 		}
 	}
-	entry := *found.entry
-	if sum := whole.Sum(nil); entry.IsObject && !bytes.Equal(sum, entry.SHA256) {
-		return entry, failure(Damaged, "%s came damaged: found SHA-256 %x, expected %x", key, sum, entry.SHA256)
+	entry := *reader.entry
+	if sum := digest.Sum(nil); entry.IsObject && !bytes.Equal(sum, entry.SHA256) {
+		return entry, newError(Damaged, "%s was corrupted in transfer: found SHA-256 %x, expected %x", key, sum, entry.SHA256)
 	}
 	return entry, nil
 }
 
-// downloadFile makes a file that is there as a whole at the end.
+// downloadFile downloads to a temporary file, and renames it to path when it is complete.
 func downloadFile(ctx context.Context, client *calls, key string, revision *int64, path string) (entry Entry, err error) {
 	partial, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
 	if err != nil {
@@ -251,8 +252,8 @@ func downloadFile(ctx context.Context, client *calls, key string, revision *int6
 	if err == nil {
 		err = partial.Chmod(0o644)
 	}
-	if closing := partial.Close(); err == nil {
-		err = closing
+	if closeErr := partial.Close(); err == nil {
+		err = closeErr
 	}
 	if err == nil {
 		err = os.Rename(partial.Name(), path)
@@ -260,80 +261,80 @@ func downloadFile(ctx context.Context, client *calls, key string, revision *int6
 	return entry, err
 }
 
-// File is one version of an object, open for reading. Whoever writes the key meanwhile changes nothing in it.
+// File is one version of an object, open for reading. Later writes to the key do not affect it.
 type File struct {
 	Entry Entry
 
-	ctx    context.Context
-	client *calls
-	at     int64
-	found  *contents // at this position; nil while there are none
-	held   []byte    // of what came
+	ctx      context.Context
+	client   *calls
+	position int64
+	reader   *objectReader // reads from position; nil while no download is open
+	buffered []byte        // received but not yet read
 }
 
 func openFile(ctx context.Context, client *calls, key string, revision *int64) (*File, error) {
-	found := openContents(ctx, client, key, revision, 0, nil)
-	if _, err := found.next(); err != nil {
-		found.close()
+	reader := newObjectReader(ctx, client, key, revision, 0, nil)
+	if _, err := reader.next(); err != nil {
+		reader.close()
 		return nil, err
 	}
-	return &File{Entry: *found.entry, ctx: ctx, client: client, found: found}, nil
+	return &File{Entry: *reader.entry, ctx: ctx, client: client, reader: reader}, nil
 }
 
-// Read as any io.Reader.
+// Read implements io.Reader.
 func (file *File) Read(buffer []byte) (int, error) {
 	if len(buffer) == 0 {
 		return 0, nil
 	}
-	if file.at >= file.Entry.Size {
+	if file.position >= file.Entry.Size {
 		return 0, io.EOF
 	}
-	if file.found == nil {
-		file.found = openContents(file.ctx, file.client, file.Entry.Key, Revision(file.Entry.Revision), file.at, nil)
+	if file.reader == nil {
+		file.reader = newObjectReader(file.ctx, file.client, file.Entry.Key, Revision(file.Entry.Revision), file.position, nil)
 	}
-	for len(file.held) == 0 {
-		part, err := file.found.next()
+	for len(file.buffered) == 0 {
+		part, err := file.reader.next()
 		if err != nil {
 			return 0, err
 		}
-		file.held = part
+		file.buffered = part
 	}
-	size := copy(buffer, file.held)
-	file.held = file.held[size:]
-	file.at += int64(size)
+	size := copy(buffer, file.buffered)
+	file.buffered = file.buffered[size:]
+	file.position += int64(size)
 	return size, nil
 }
 
-// Seek as any io.Seeker.
+// Seek implements io.Seeker.
 func (file *File) Seek(offset int64, whence int) (int64, error) {
 	switch whence {
 	case io.SeekCurrent:
-		offset += file.at
+		offset += file.position
 	case io.SeekEnd:
 		offset += file.Entry.Size
 	}
 	if offset < 0 {
-		return file.at, failure(Invalid, "offset: found %d, expected 0 or more", offset)
+		return file.position, newError(Invalid, "offset: found %d, expected 0 or more", offset)
 	}
-	if offset != file.at {
-		file.at = offset
+	if offset != file.position {
+		file.position = offset
 		return offset, file.Close()
 	}
 	return offset, nil
 }
 
-// Close what is open at the gateway.
+// Close closes the download stream.
 func (file *File) Close() error {
-	if file.found != nil {
-		file.found.close()
+	if file.reader != nil {
+		file.reader.close()
 	}
-	file.found, file.held = nil, nil
+	file.reader, file.buffered = nil, nil
 	return nil
 }
 
-func durationTo(span time.Duration) *durationpb.Duration {
-	if span == 0 {
+func durationTo(duration time.Duration) *durationpb.Duration {
+	if duration == 0 {
 		return nil
 	}
-	return durationpb.New(span)
+	return durationpb.New(duration)
 }

@@ -14,144 +14,143 @@ import (
 )
 
 const (
-	sharedGather    = 20 * time.Millisecond // that writes wait at most for the answer to others
-	sharedWritesMax = 100                   // in a call
-	sharedBytesMax  = 1 << 20
+	batchDelayMax  = 20 * time.Millisecond // maximum time that writes wait for an earlier call's response
+	batchWritesMax = 100                   // per call
+	batchBytesMax  = 1 << 20
 )
 
-// sharedWrites lets writes that are on their way at the same time share a call, each with an answer of its own.
-// Who writes alone waits for nobody.
+// sharedWrites batches concurrent writes into one call; each write gets its own result. A lone write is not delayed.
 type sharedWrites struct {
-	lock    sync.Mutex
-	waiting []*sharedWrite
-	calls   int
-	isDue   bool        // somebody is about to send
-	timer   *time.Timer // for those who gather
+	lock        sync.Mutex
+	waiting     []*sharedWrite
+	calls       int
+	isScheduled bool        // a goroutine is about to send
+	timer       *time.Timer // sends the waiting writes after batchDelayMax
 }
 
 type sharedWrite struct {
 	ctx     context.Context
 	request *schema.WriteRequest
 	size    int
-	answer  chan sharedAnswer
+	result  chan writeResult
 }
 
-type sharedAnswer struct {
+type writeResult struct {
 	revision int64
 	err      error
 }
 
-// writeShared is as Write.
-func (asked *gateway) writeShared(
+// writeShared is like Write, but may share a call with concurrent writes.
+func (gw *gateway) writeShared(
 	ctx context.Context, request *schema.WriteRequest, _ ...grpc.CallOption,
 ) (*schema.WriteResponse, error) {
-	one := &sharedWrite{ctx, request, proto.Size(request), make(chan sharedAnswer, 1)}
-	asked.writes.add(one, asked)
+	write := &sharedWrite{ctx, request, proto.Size(request), make(chan writeResult, 1)}
+	gw.writes.add(write, gw)
 	select {
-	case found := <-one.answer:
-		if found.err != nil {
-			return nil, found.err
+	case result := <-write.result:
+		if result.err != nil {
+			return nil, result.err
 		}
-		return &schema.WriteResponse{Revision: &found.revision}, nil
+		return &schema.WriteResponse{Revision: &result.revision}, nil
 	case <-ctx.Done():
-		return nil, failure(Unknown, "%s said nothing: %s", asked.address, ctx.Err())
+		return nil, newError(Unknown, "no response from %s: %s", gw.address, ctx.Err())
 	}
 }
 
-func (shared *sharedWrites) add(one *sharedWrite, asked *gateway) {
+func (shared *sharedWrites) add(write *sharedWrite, gw *gateway) {
 	shared.lock.Lock()
 	defer shared.lock.Unlock()
-	shared.waiting = append(shared.waiting, one)
+	shared.waiting = append(shared.waiting, write)
 	switch {
-	case shared.isDue:
+	case shared.isScheduled:
 	case shared.calls == 0:
-		shared.isDue = true
+		shared.isScheduled = true
 		go func() {
-			runtime.Gosched() // others are about to write too
-			shared.send(asked)
+			runtime.Gosched() // let other goroutines add their writes
+			shared.send(gw)
 		}()
 	case shared.timer == nil:
-		shared.timer = time.AfterFunc(sharedGather, func() { shared.send(asked) })
+		shared.timer = time.AfterFunc(batchDelayMax, func() { shared.send(gw) })
 	}
 }
 
-// send all that are here.
-func (shared *sharedWrites) send(asked *gateway) {
+// send sends all waiting writes.
+func (shared *sharedWrites) send(gw *gateway) {
 	shared.lock.Lock()
 	defer shared.lock.Unlock()
 	if shared.timer != nil {
 		shared.timer.Stop()
 	}
-	shared.isDue, shared.timer = false, nil
+	shared.isScheduled, shared.timer = false, nil
 	for len(shared.waiting) > 0 {
 		count, size := 0, 0
-		for _, one := range shared.waiting[:min(len(shared.waiting), sharedWritesMax)] {
-			size += one.size
-			if count > 0 && size > sharedBytesMax {
+		for _, write := range shared.waiting[:min(len(shared.waiting), batchWritesMax)] {
+			size += write.size
+			if count > 0 && size > batchBytesMax {
 				break
 			}
 			count++
 		}
-		group := shared.waiting[:count:count]
+		batch := shared.waiting[:count:count]
 		shared.waiting = shared.waiting[count:]
 		shared.calls++
-		go shared.ask(asked, group)
+		go shared.sendBatch(gw, batch)
 	}
 }
 
-func (shared *sharedWrites) ask(asked *gateway, group []*sharedWrite) {
-	for at, found := range resultsOf(asked, group) {
-		group[at].answer <- found
+func (shared *sharedWrites) sendBatch(gw *gateway, batch []*sharedWrite) {
+	for index, result := range resultsOf(gw, batch) {
+		batch[index].result <- result
 	}
 	shared.lock.Lock()
 	shared.calls--
-	isWaiting := len(shared.waiting) > 0 && !shared.isDue
+	isWaiting := len(shared.waiting) > 0 && !shared.isScheduled
 	shared.lock.Unlock()
 	if isWaiting {
-		shared.send(asked)
+		shared.send(gw)
 	}
 }
 
-func resultsOf(asked *gateway, group []*sharedWrite) []sharedAnswer {
-	found := make([]sharedAnswer, len(group))
-	if len(group) == 1 {
-		answer, err := asked.Write(group[0].ctx, group[0].request)
-		found[0] = sharedAnswer{answer.GetRevision(), err}
-		return found
+func resultsOf(gw *gateway, batch []*sharedWrite) []writeResult {
+	results := make([]writeResult, len(batch))
+	if len(batch) == 1 {
+		response, err := gw.Write(batch[0].ctx, batch[0].request)
+		results[0] = writeResult{response.GetRevision(), err}
+		return results
 	}
-	// Who gives up does not end the call of the others.
-	ctx, cancel := context.WithDeadline(context.Background(), latest(group))
+	// Cancelling one write must not cancel the call that it shares with the others.
+	ctx, cancel := context.WithDeadline(context.Background(), latestDeadline(batch))
 	defer cancel()
-	if token, isThere := metadata.FromOutgoingContext(group[len(group)-1].ctx); isThere {
+	if token, ok := metadata.FromOutgoingContext(batch[len(batch)-1].ctx); ok {
 		ctx = metadata.NewOutgoingContext(ctx, token)
 	}
 	request := &schema.WriteEachRequest{}
-	for _, one := range group {
-		request.Writes = append(request.Writes, one.request)
+	for _, write := range batch {
+		request.Writes = append(request.Writes, write.request)
 	}
-	answer, err := asked.WriteEach(ctx, request)
-	if err == nil && len(answer.GetResults()) != len(group) {
-		err = failure(Unknown, "found %d results, expected %d", len(answer.GetResults()), len(group))
+	response, err := gw.WriteEach(ctx, request)
+	if err == nil && len(response.GetResults()) != len(batch) {
+		err = newError(Unknown, "found %d results, expected %d", len(response.GetResults()), len(batch))
 	}
-	for at := range group {
+	for index := range batch {
 		switch {
 		case err != nil:
-			found[at].err = err
-		case answer.Results[at].GetError() != nil:
-			found[at].err = errorOfStatus(answer.Results[at].GetError())
+			results[index].err = err
+		case response.Results[index].GetError() != nil:
+			results[index].err = errorOfStatus(response.Results[index].GetError())
 		default:
-			found[at].revision = answer.Results[at].GetRevision()
+			results[index].revision = response.Results[index].GetRevision()
 		}
 	}
-	return found
+	return results
 }
 
-func latest(group []*sharedWrite) time.Time {
-	var found time.Time
-	for _, one := range group {
-		if end, isSet := one.ctx.Deadline(); isSet && end.After(found) {
-			found = end
+func latestDeadline(batch []*sharedWrite) time.Time {
+	var latest time.Time
+	for _, write := range batch {
+		if deadline, isSet := write.ctx.Deadline(); isSet && deadline.After(latest) {
+			latest = deadline
 		}
 	}
-	return found
+	return latest
 }

@@ -14,7 +14,7 @@ import (
 
 const forever time.Duration = math.MaxInt64
 
-// stream has the responses of one gateway. The request is sent by the first call of next.
+// stream holds the streamed responses of one gateway. The first call of next sends the request.
 type stream[Message any] struct {
 	open     func() (grpc.ServerStreamingClient[Message], error)
 	messages grpc.ServerStreamingClient[Message]
@@ -23,76 +23,76 @@ type stream[Message any] struct {
 	cancel   context.CancelCauseFunc
 }
 
-func follow[Request proto.Message, Message any](
-	ctx context.Context, asked *gateway, request Request, open method[Request, grpc.ServerStreamingClient[Message]],
+func newStream[Request proto.Message, Message any](
+	ctx context.Context, gw *gateway, request Request, open method[Request, grpc.ServerStreamingClient[Message]],
 ) *stream[Message] {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return &stream[Message]{
-		open:    func() (grpc.ServerStreamingClient[Message], error) { return open(asked, ctx, request) },
-		address: asked.address, ctx: ctx, cancel: cancel,
+		open:    func() (grpc.ServerStreamingClient[Message], error) { return open(gw, ctx, request) },
+		address: gw.address, ctx: ctx, cancel: cancel,
 	}
 }
 
-// next waits at most this long. It returns io.EOF at the end.
-func (responses *stream[Message]) next(within time.Duration) (message *Message, err error) {
-	defer cancelAfter(within, responses.address, responses.cancel).Stop()
+// next waits up to timeout for the next message. It returns io.EOF at the end of the stream.
+func (responses *stream[Message]) next(timeout time.Duration) (message *Message, err error) {
+	defer cancelAfter(timeout, responses.address, responses.cancel).Stop()
 	if responses.messages == nil {
 		responses.messages, err = responses.open()
 	}
 	if err == nil {
 		message, err = responses.messages.Recv()
 	}
-	return message, explained(responses.ctx, err)
+	return message, withTimeoutCause(responses.ctx, err)
 }
 
 func (responses *stream[Message]) close() { responses.cancel(nil) }
 
-// cancelAfter ends a stream whose gateway stays silent.
+// cancelAfter returns a timer that cancels a stream if its gateway sends nothing for the given time.
 func cancelAfter(wait time.Duration, address string, cancel context.CancelCauseFunc) *time.Timer {
 	return time.AfterFunc(wait, func() {
-		silent := failure(Unknown, "%s said nothing for %s", address, wait.Round(time.Millisecond))
-		silent.isSilent = true
-		cancel(silent)
+		timeoutErr := newError(Unknown, "no message from %s for %s", address, wait.Round(time.Millisecond))
+		timeoutErr.isTimeout = true
+		cancel(timeoutErr)
 	})
 }
 
-// explained replaces the error of a stream that cancelAfter ended.
-func explained(ctx context.Context, err error) error {
+// withTimeoutCause returns the timeout error instead of err if cancelAfter cancelled the stream.
+func withTimeoutCause(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if silent, isKnown := errors.AsType[*Error](context.Cause(ctx)); isKnown && silent.isSilent {
-		return silent
+	if timeoutErr, ok := errors.AsType[*Error](context.Cause(ctx)); ok && timeoutErr.isTimeout {
+		return timeoutErr
 	}
 	return err
 }
 
-// messages of a stream that is not resumed at another gateway, because that has other tags. The first message has to
-// arrive within the timeout, and each further one within later.
+// messages yields the messages of a stream. The stream is not resumed on another gateway, which would have different
+// tags. The first message must arrive within the client's timeout, and each later one within idleTimeout.
 func messages[Request proto.Message, Message any](
-	ctx context.Context, client *calls, later time.Duration, request Request,
+	ctx context.Context, client *calls, idleTimeout time.Duration, request Request,
 	open method[Request, grpc.ServerStreamingClient[Message]],
 ) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
-		tried := newAttempts(client.site, client.timeout, false)
-		asked, authorized, err := tried.begin(ctx)
+		retries := newAttempts(client.site, client.timeout, false)
+		gw, authorized, err := retries.begin(ctx)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		responses := follow(authorized, asked, request, open)
+		responses := newStream(authorized, gw, request, open)
 		defer responses.close()
-		for wait := tried.left(); ; wait = later {
+		for wait := retries.remaining(); ; wait = idleTimeout {
 			message, err := responses.next(wait)
 			if err == io.EOF {
 				return
 			}
 			if err != nil {
-				failed := errorOf(err)
-				if failed.isSilent {
-					failed = failure(Unavailable, "%s", failed)
+				callErr := errorOf(err)
+				if callErr.isTimeout {
+					callErr = newError(Unavailable, "%s", callErr)
 				}
-				yield(nil, failed)
+				yield(nil, callErr)
 				return
 			}
 			if !yield(message, nil) {

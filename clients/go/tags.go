@@ -11,51 +11,51 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// Tag is one of the gateway's, as DEVICE/TAG.
+// Tag describes a tag of the gateway. Its name has the form DEVICE/TAG.
 type Tag struct {
 	Name, Unit, Description string
-	// Type as in the device map, such as float32.
+	// Type is the data type from the device map, such as float32.
 	Type       string
 	IsWritable bool
 }
 
 // Reading is one value of a tag.
 type Reading struct {
-	// Tag is empty for a gap in a history: nothing is known of any tag until the next reading.
+	// Tag is empty for a gap in the history: there is no data for any tag until the next reading.
 	Tag string
-	// Value is bool, int64, uint64, float64, string, []byte, or a list or map of them; nil where there is none.
+	// Value is bool, int64, uint64, float64, string, []byte, or a list or map of them; nil if there is no value.
 	// Numbers in a list or map are float64, except integers beyond ±2⁵³, which are int64 or uint64.
 	Value any
-	// Quality such as "good" or "bad/comm-lost".
+	// Quality is the quality of the value, such as "good" or "bad/comm-lost".
 	Quality string
 	Time    time.Time
 }
 
-// IsGood says whether the value can be relied on.
+// IsGood reports whether the quality is good.
 func (reading Reading) IsGood() bool {
 	first, _, _ := strings.Cut(reading.Quality, "/")
 	return first == "good"
 }
 
-// TagUpdate is what a subscription tells.
+// TagUpdate is one message of a subscription.
 type TagUpdate struct {
 	Readings []Reading
-	// IsLive says whether the gateway's values arrive. If not, none of those told before is live.
+	// IsLive reports whether the gateway's values are arriving. If not, none of the values reported earlier is live.
 	IsLive bool
 }
 
-// History is what to read of the past.
+// History selects the recorded readings to return.
 type History struct {
 	Tags  []string
 	Begin time.Time
-	// End is now where it is zero.
+	// End defaults to the current time.
 	End time.Time
-	// Every such span gives one value, as Aggregate says: "mean", "min", "max" … 0: all values.
+	// Every is the interval for which Aggregate ("mean", "min", "max" …) yields one value. 0 returns all values.
 	Every     time.Duration
 	Aggregate string
 }
 
-// CommandResult says what became of a command.
+// CommandResult is the outcome of a command.
 type CommandResult struct {
 	ID string
 	// State is "verified", "sent", "rejected", "expired" or "unknown".
@@ -67,43 +67,43 @@ func tagOf(tag *schema.TagDescription) Tag {
 }
 
 func readingsOf(messages []*schema.TagReading) ([]Reading, error) {
-	found := make([]Reading, len(messages))
-	for at, one := range messages {
-		value, err := valueOf(one.Value)
+	readings := make([]Reading, len(messages))
+	for index, message := range messages {
+		value, err := valueOf(message.Value)
 		if err != nil {
-			return nil, failure(Damaged, "%s: %s", one.GetTag(), err)
+			return nil, newError(Damaged, "%s: %s", message.GetTag(), err)
 		}
-		found[at] = Reading{one.GetTag(), value, one.GetQuality(), timeOf(one.Time)}
+		readings[index] = Reading{message.GetTag(), value, message.GetQuality(), timeOf(message.Time)}
 	}
-	return found, nil
+	return readings, nil
 }
 
-func valueOf(value *schema.ProcessValue) (found any, err error) {
+func valueOf(value *schema.ProcessValue) (result any, err error) {
 	switch kind := value.GetKind().(type) {
 	case *schema.ProcessValue_Truth:
-		found = kind.Truth
+		result = kind.Truth
 	case *schema.ProcessValue_Integer:
-		found = kind.Integer
+		result = kind.Integer
 	case *schema.ProcessValue_UnsignedInteger:
-		found = kind.UnsignedInteger
+		result = kind.UnsignedInteger
 	case *schema.ProcessValue_Number:
-		found = kind.Number
+		result = kind.Number
 	case *schema.ProcessValue_Text:
-		found = kind.Text
+		result = kind.Text
 	case *schema.ProcessValue_Data:
-		found = kind.Data
+		result = kind.Data
 	case *schema.ProcessValue_Json:
 		decoder := json.NewDecoder(strings.NewReader(kind.Json))
 		decoder.UseNumber()
-		if err = decoder.Decode(&found); err == nil {
-			found, err = exact(found)
+		if err = decoder.Decode(&result); err == nil {
+			result, err = convertNumbers(result)
 		}
 	}
-	return found, err
+	return result, err
 }
 
-// exact replaces each json.Number by a float64, or by an int64 or uint64 if it is an integer beyond ±2⁵³.
-func exact(value any) (_ any, err error) {
+// convertNumbers replaces each json.Number with a float64, or with an int64 or uint64 if it is an integer beyond ±2⁵³.
+func convertNumbers(value any) (_ any, err error) {
 	switch value := value.(type) {
 	case json.Number:
 		if signed, err := value.Int64(); err == nil && (signed > 1<<53 || signed < -1<<53) {
@@ -114,14 +114,14 @@ func exact(value any) (_ any, err error) {
 		}
 		return value.Float64()
 	case []any:
-		for at, item := range value {
-			if value[at], err = exact(item); err != nil {
+		for index, item := range value {
+			if value[index], err = convertNumbers(item); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for name, item := range value {
-			if value[name], err = exact(item); err != nil {
+			if value[name], err = convertNumbers(item); err != nil {
 				return nil, err
 			}
 		}
@@ -148,14 +148,14 @@ func valueTo(value any) (*schema.ProcessValue, error) {
 	}
 	text, err := json.Marshal(value)
 	if err != nil {
-		return nil, failure(Invalid, "value: %s", err)
+		return nil, newError(Invalid, "value: %s", err)
 	}
 	return &schema.ProcessValue{Kind: &schema.ProcessValue_Json{Json: string(text)}}, nil
 }
 
-func timeTo(moment time.Time) *timestamppb.Timestamp {
-	if moment.IsZero() {
+func timeTo(timestamp time.Time) *timestamppb.Timestamp {
+	if timestamp.IsZero() {
 		return nil
 	}
-	return timestamppb.New(moment)
+	return timestamppb.New(timestamp)
 }

@@ -11,95 +11,95 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-const renewAt = 0.8 // of a token's life
+const renewFraction = 0.8 // of a token's lifetime
 
-// turn lets one in at a time; who waits can give up.
-type turn chan struct{}
+// semaphore is a lock whose acquisition can be cancelled with a context.
+type semaphore chan struct{}
 
-func (one turn) take(ctx context.Context) error {
+func (sem semaphore) acquire(ctx context.Context) error {
 	select {
-	case one <- struct{}{}:
+	case sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return failure(Unavailable, "nothing was sent: %s", ctx.Err())
+		return newError(Unavailable, "nothing was sent: %s", ctx.Err())
 	}
 }
 
-func (one turn) pass() { <-one }
+func (sem semaphore) release() { <-sem }
 
-// tokens has one at a time, renewed before it ends.
-type tokens struct {
+// tokenCache holds the current token and renews it before it expires.
+type tokenCache struct {
 	request *schema.GetTokenRequest
 
-	lock        sync.Mutex
-	token       string
-	renew, ends time.Time
+	lock               sync.Mutex
+	token              string
+	renewAt, expiresAt time.Time
 }
 
-func newTokens(application, secret string) tokens {
+func newTokenCache(application, secret string) tokenCache {
 	if application == "" {
-		return tokens{}
+		return tokenCache{}
 	}
-	return tokens{request: &schema.GetTokenRequest{Id: &application, Secret: &secret}}
+	return tokenCache{request: &schema.GetTokenRequest{Id: &application, Secret: &secret}}
 }
 
-// current returns the token, or an empty text if it has expired, and whether it needs no renewal yet.
-func (held *tokens) current() (token string, isFresh bool) {
-	held.lock.Lock()
-	defer held.lock.Unlock()
-	if now := time.Now(); now.Before(held.ends) {
-		return held.token, now.Before(held.renew)
+// current returns the token, or an empty string if it has expired, and whether it needs no renewal yet.
+func (cache *tokenCache) current() (token string, isFresh bool) {
+	cache.lock.Lock()
+	defer cache.lock.Unlock()
+	if now := time.Now(); now.Before(cache.expiresAt) {
+		return cache.token, now.Before(cache.renewAt)
 	}
 	return "", false
 }
 
-// get returns the token for a call; empty if the gateways need none. Logging in takes at most within.
-func (held *tokens) get(ctx context.Context, asked *gateway, within time.Duration) (string, error) {
-	if held.request == nil {
+// get returns the token for a call, or an empty string if the gateways need none. timeout limits the login.
+func (cache *tokenCache) get(ctx context.Context, gw *gateway, timeout time.Duration) (string, error) {
+	if cache.request == nil {
 		return "", nil
 	}
-	token, isFresh := held.current()
-	if isFresh || token != "" && len(asked.login) > 0 { // another call is renewing it
+	token, isFresh := cache.current()
+	if isFresh || token != "" && len(gw.login) > 0 { // another call is renewing it
 		return token, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	token, err := held.login(ctx, asked)
+	token, err := cache.login(ctx, gw)
 	if errors.Is(err, Unavailable) || errors.Is(err, Unknown) {
-		if token, _ := held.current(); token != "" {
-			return token, nil // it is valid a little longer
+		if token, _ := cache.current(); token != "" {
+			return token, nil // the old token has not expired yet
 		}
 	}
 	return token, err
 }
 
-func (held *tokens) login(ctx context.Context, asked *gateway) (string, error) {
-	if err := asked.login.take(ctx); err != nil {
+func (cache *tokenCache) login(ctx context.Context, gw *gateway) (string, error) {
+	if err := gw.login.acquire(ctx); err != nil {
 		return "", err
 	}
-	defer asked.login.pass()
-	if token, isFresh := held.current(); isFresh {
+	defer gw.login.release()
+	if token, isFresh := cache.current(); isFresh {
 		return token, nil
 	}
-	begun := time.Now()
-	answer, err := asked.GetToken(ctx, held.request)
+	started := time.Now()
+	response, err := gw.GetToken(ctx, cache.request)
 	if err != nil {
 		return "", errorOf(err)
 	}
-	life := answer.GetExpiresIn().AsDuration()
-	held.lock.Lock()
-	defer held.lock.Unlock()
-	held.token = answer.GetToken()
-	held.renew, held.ends = begun.Add(time.Duration(renewAt*float64(life))), begun.Add(life)
-	return held.token, nil
+	lifetime := response.GetExpiresIn().AsDuration()
+	cache.lock.Lock()
+	defer cache.lock.Unlock()
+	cache.token = response.GetToken()
+	cache.renewAt, cache.expiresAt = started.Add(time.Duration(renewFraction*float64(lifetime))), started.Add(lifetime)
+	return cache.token, nil
 }
 
-// forget drops a token that a gateway did not accept.
-func (held *tokens) forget(token string) {
-	held.lock.Lock()
-	defer held.lock.Unlock()
-	if token == held.token {
-		held.renew, held.ends = time.Time{}, time.Time{}
+// invalidate discards a token that a gateway rejected.
+func (cache *tokenCache) invalidate(token string) {
+	cache.lock.Lock()
+	defer cache.lock.Unlock()
+	if token == cache.token {
+		cache.renewAt, cache.expiresAt = time.Time{}, time.Time{}
 	}
 }
 

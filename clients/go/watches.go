@@ -8,120 +8,121 @@ import (
 )
 
 const (
-	heartbeat    = 2 * time.Second // between two messages of an idle watch
-	watchSilence = 6 * time.Second // until another gateway is asked
+	heartbeat        = 2 * time.Second // interval between the messages of an idle watch
+	watchIdleTimeout = 6 * time.Second // before the client tries another gateway
 )
 
-// Change of one key.
+// Change is a change to one key.
 type Change struct {
 	Key      string
 	Revision int64
-	// Entry is nil where the key was deleted.
+	// Entry is nil if the key was deleted.
 	Entry *Entry
 }
 
-// Watch tells what changes. It goes on at another gateway where one fails, and misses nothing.
+// Watch reports changes. If a gateway fails, it resumes on another without missing a change.
 type Watch struct {
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tried   *attempts
-	request *schema.WatchRequest
-	heard   *stream[schema.WatchResponse] // nil while there is none
-	parts   []*schema.Change              // of a revision with many changes: it is told whole
-	waiting []Change
-	told    int64
-	reached int64
+	ctx       context.Context
+	cancel    context.CancelFunc
+	retries   *attempts
+	request   *schema.WatchRequest
+	responses *stream[schema.WatchResponse] // nil while no stream is open
+	parts     []*schema.Change              // changes of a large revision, buffered until it is complete
+	queue     []Change
+	delivered int64
+	received  int64
 }
 
 func openWatch(ctx context.Context, client *calls, revision *int64, prefixes []string) (*Watch, error) {
 	if len(prefixes) == 0 {
 		prefixes = []string{""}
 	}
-	watch := &Watch{tried: newAttempts(client.site, client.timeout, false), request: &schema.WatchRequest{FromRevision: revision}}
+	watch := &Watch{retries: newAttempts(client.site, client.timeout, false), request: &schema.WatchRequest{FromRevision: revision}}
 	watch.ctx, watch.cancel = context.WithCancel(ctx)
 	for _, prefix := range prefixes {
 		watch.request.Ranges = append(watch.request.Ranges, rangeOf(prefix))
 	}
-	if err := watch.hear(); err != nil {
+	if err := watch.receive(); err != nil {
 		watch.Close()
 		return nil, err
 	}
-	watch.told = watch.reached
+	watch.delivered = watch.received
 	return watch, nil
 }
 
-// Next change; it waits for one. After an Unavailable it can be asked again, and still misses nothing.
+// Next waits for the next change and returns it. After Unavailable it can be called again without missing a change.
 func (watch *Watch) Next() (Change, error) {
-	for len(watch.waiting) == 0 {
-		watch.told = watch.reached
-		if err := watch.hear(); err != nil {
+	for len(watch.queue) == 0 {
+		watch.delivered = watch.received
+		if err := watch.receive(); err != nil {
 			return Change{}, err
 		}
 	}
-	change := watch.waiting[0]
-	watch.waiting = watch.waiting[1:]
+	change := watch.queue[0]
+	watch.queue = watch.queue[1:]
 	return change, nil
 }
 
-// Revision up to which all changes were told: a program that starts again watches from the next one.
-func (watch *Watch) Revision() int64 { return watch.told }
+// Revision returns the revision up to which all changes were delivered. After a restart, watch from the next revision.
+func (watch *Watch) Revision() int64 { return watch.delivered }
 
-// Close it, also from elsewhere: then Next returns an error.
+// Close ends the watch. It may be called from another goroutine; Next then returns an error.
 func (watch *Watch) Close() { watch.cancel() }
 
-// hear waits for a whole revision or a heartbeat.
-func (watch *Watch) hear() error {
-	tried, isOpen := watch.tried, watch.heard != nil
+// receive waits for a complete revision or a heartbeat.
+func (watch *Watch) receive() error {
+	retries, isOpen := watch.retries, watch.responses != nil
 	var idle time.Duration
 	if isOpen {
 		idle = heartbeat
 	}
-	tried.restart(idle) // the caller's time does not count
-	// A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+	retries.restart(idle) // time spent in the caller does not count
+	// A gateway that has lost the store opens a watch and then fails it. In that case, reopening does not count as
+	// progress.
 	for openingCounts := true; ; {
-		if watch.heard == nil {
-			asked, ctx, err := tried.begin(watch.ctx)
+		if watch.responses == nil {
+			gw, ctx, err := retries.begin(watch.ctx)
 			if err != nil {
 				return err
 			}
-			watch.heard = follow(ctx, asked, watch.request, (*gateway).Watch)
+			watch.responses = newStream(ctx, gw, watch.request, (*gateway).Watch)
 			watch.parts = nil
 		}
-		wait := tried.patience(watchSilence)
-		if isOpen && wait < watchSilence {
-			wait = tried.expect(min(watchSilence, max(wait, time.Second)+heartbeat))
+		wait := retries.responseTimeout(watchIdleTimeout)
+		if isOpen && wait < watchIdleTimeout {
+			wait = retries.startWait(min(watchIdleTimeout, max(wait, time.Second)+heartbeat))
 		}
-		response, err := watch.heard.next(wait)
+		response, err := watch.responses.next(wait)
 		if err == nil {
 			isProgress := isOpen || openingCounts || len(response.Changes) > 0
 			isOpen = true
 			watch.parts = append(watch.parts, response.Changes...)
 			if response.GetIsPart() {
-				tried.restart(heartbeat)
-			} else if watch.keep(response.GetRevision()); isProgress {
+				retries.restart(heartbeat)
+			} else if watch.enqueue(response.GetRevision()); isProgress {
 				return nil
 			}
 			continue
 		}
-		isOpen, openingCounts = false, tried.isSilent()
-		watch.heard.close()
-		watch.heard = nil
-		if err := tried.failed(watch.ctx, err, true); err != nil {
+		isOpen, openingCounts = false, retries.isTimeout()
+		watch.responses.close()
+		watch.responses = nil
+		if err := retries.handleFailure(watch.ctx, err, true); err != nil {
 			return err
 		}
 	}
 }
 
-func (watch *Watch) keep(revision int64) {
-	watch.reached = revision
-	watch.request.FromRevision = Revision(watch.reached + 1)
-	for _, one := range watch.parts {
-		change := Change{Key: one.GetEntry().GetAddress().GetKey(), Revision: watch.reached}
-		if !one.GetIsDeleted() {
-			entry := entryOf(one.Entry)
+func (watch *Watch) enqueue(revision int64) {
+	watch.received = revision
+	watch.request.FromRevision = Revision(watch.received + 1)
+	for _, message := range watch.parts {
+		change := Change{Key: message.GetEntry().GetAddress().GetKey(), Revision: watch.received}
+		if !message.GetIsDeleted() {
+			entry := entryOf(message.Entry)
 			change.Entry = &entry
 		}
-		watch.waiting = append(watch.waiting, change)
+		watch.queue = append(watch.queue, change)
 	}
 	watch.parts = nil
 }

@@ -1,6 +1,6 @@
-// Package edgegateway is the C library by cgo: a client whose Call has the names and arguments of clients/c/README.md.
+// Package edgegateway wraps the C library with cgo. Client.Call takes the names and arguments in clients/c/README.md.
 //
-// Programs in Go have clients/go, which needs no library.
+// Go programs can use clients/go instead, which needs no C library.
 package edgegateway
 
 /*
@@ -16,62 +16,62 @@ import (
 	"unsafe"
 )
 
-// Status is what became of a call, as eg_status.
+// Status is the outcome of a call, an eg_status.
 type Status int
 
-// Error of a call.
+// Error is the error that a failed call returns.
 type Error struct {
 	Status                       Status
 	Text, Field, Found, Expected string
 }
 
-func (failed *Error) Error() string { return failed.Text }
+func (callErr *Error) Error() string { return callErr.Text }
 
-// Client can be used by any number of goroutines.
+// Client is a client of the C library. It is safe for concurrent use.
 type Client struct{ client *C.eg_client }
 
-// Open a client; options as of eg_open.
+// Open creates a client. The options are those of eg_open.
 func Open(options map[string]any) (*Client, error) {
 	text, err := json.Marshal(options)
 	if err != nil {
 		return nil, err
 	}
-	words := C.CString(string(text))
-	defer C.free(unsafe.Pointer(words))
+	cOptions := C.CString(string(text))
+	defer C.free(unsafe.Pointer(cOptions))
 	var client *C.eg_client
-	var failed *C.char
-	if status := C.eg_open(words, &client, &failed); status != C.EG_OK {
-		return nil, errorOf(status, failed)
+	var cError *C.char
+	if status := C.eg_open(cOptions, &client, &cError); status != C.EG_OK {
+		return nil, errorOf(status, cError)
 	}
 	return &Client{client}, nil
 }
 
-// Close it; no other call may be under way.
+// Close closes the client. No other call may be in progress.
 func (client *Client) Close() { C.eg_close(client.client) }
 
-// Call fills the answer, as json.Unmarshal does. In a *any, *[]any or *map[string]any, integers beyond ±2⁵³ are int64 or
-// uint64 instead of float64.
-func (client *Client) Call(name string, arguments, answer any) error {
+// Call executes a call and decodes its response into result, like json.Unmarshal. In a *any, *[]any or
+// *map[string]any, integers beyond ±2⁵³ are int64 or uint64 instead of float64.
+func (client *Client) Call(name string, arguments, result any) error {
 	text, err := json.Marshal(arguments)
 	if err != nil {
 		return err
 	}
-	what, words := C.CString(name), C.CString(string(text))
-	defer C.free(unsafe.Pointer(what))
-	defer C.free(unsafe.Pointer(words))
-	var found, failed *C.char
-	if status := C.eg_call(client.client, what, words, &found, &failed); status != C.EG_OK {
-		return errorOf(status, failed)
+	cName, cArguments := C.CString(name), C.CString(string(text))
+	defer C.free(unsafe.Pointer(cName))
+	defer C.free(unsafe.Pointer(cArguments))
+	var cResult, cError *C.char
+	if status := C.eg_call(client.client, cName, cArguments, &cResult, &cError); status != C.EG_OK {
+		return errorOf(status, cError)
 	}
-	defer C.eg_free(found)
-	return decode(C.GoString(found), answer)
+	defer C.eg_free(cResult)
+	return decode(C.GoString(cResult), result)
 }
 
 func errorOf(status C.eg_status, text *C.char) error {
 	defer C.eg_free(text)
-	failed := &Error{Status: Status(status)}
-	if err := json.Unmarshal([]byte(C.GoString(text)), failed); err != nil {
+	callErr := &Error{Status: Status(status)}
+	if err := json.Unmarshal([]byte(C.GoString(text)), callErr); err != nil {
 		return err
 	}
-	return failed
+	return callErr
 }

@@ -6,29 +6,29 @@ import (
 	"strings"
 )
 
-// decode is json.Unmarshal, except that a *any, *[]any or *map[string]any gets integers beyond ±2⁵³ exactly.
-func decode(text string, answer any) error {
+// decode is like json.Unmarshal, but keeps integers beyond ±2⁵³ exact in a *any, *[]any or *map[string]any.
+func decode(text string, result any) error {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	var convert func() error
-	switch answer := answer.(type) {
+	switch result := result.(type) {
 	case *any:
-		convert = func() (err error) { *answer, err = exact(*answer); return err }
+		convert = func() (err error) { *result, err = convertNumbers(*result); return err }
 	case *[]any:
-		convert = func() error { _, err := exact(*answer); return err }
+		convert = func() error { _, err := convertNumbers(*result); return err }
 	case *map[string]any:
-		convert = func() error { _, err := exact(*answer); return err }
+		convert = func() error { _, err := convertNumbers(*result); return err }
 	default:
-		return decoder.Decode(answer)
+		return decoder.Decode(result)
 	}
 	decoder.UseNumber()
-	if err := decoder.Decode(answer); err != nil {
+	if err := decoder.Decode(result); err != nil {
 		return err
 	}
 	return convert()
 }
 
-// exact replaces each json.Number by a float64, or by an int64 or uint64 if it is an integer beyond ±2⁵³.
-func exact(value any) (_ any, err error) {
+// convertNumbers replaces each json.Number with a float64, or with an int64 or uint64 if it is an integer beyond ±2⁵³.
+func convertNumbers(value any) (_ any, err error) {
 	switch value := value.(type) {
 	case json.Number:
 		if signed, err := value.Int64(); err == nil && (signed > 1<<53 || signed < -1<<53) {
@@ -39,14 +39,14 @@ func exact(value any) (_ any, err error) {
 		}
 		return value.Float64()
 	case []any:
-		for at, item := range value {
-			if value[at], err = exact(item); err != nil {
+		for index, item := range value {
+			if value[index], err = convertNumbers(item); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for name, item := range value {
-			if value[name], err = exact(item); err != nil {
+			if value[name], err = convertNumbers(item); err != nil {
 				return nil, err
 			}
 		}

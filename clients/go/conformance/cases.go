@@ -29,47 +29,47 @@ func nameOf(err error) string {
 	return err.Error()
 }
 
-// testCase has its keys under a name of its own, and steps can use what others gave.
+// testCase is a running case. Its keys have a unique prefix, and steps can use the results of earlier steps.
 type testCase struct {
 	client    *edgegateway.Client
 	options   edgegateway.Options
 	addresses []string
 	base      string
-	kept      map[string]any
+	saved     map[string]any
 	lease     *edgegateway.Lease
 	lost      <-chan struct{}
 }
 
 func newCase(client *edgegateway.Client, options edgegateway.Options, addresses []string) *testCase {
-	return &testCase{client: client, options: options, addresses: addresses, base: "conformance/" + rand.Text(), kept: map[string]any{}}
+	return &testCase{client: client, options: options, addresses: addresses, base: "conformance/" + rand.Text(), saved: map[string]any{}}
 }
 
-// run says what went wrong.
-func (one *testCase) run(ctx context.Context, steps []map[string]any) string {
+// run executes the steps and describes the first failure, or returns an empty string.
+func (test *testCase) run(ctx context.Context, steps []map[string]any) string {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes watches
-	for at, step := range steps {
-		if fault := one.step(ctx, one.filled(step).(map[string]any)); fault != "" {
-			return fmt.Sprintf("step %d, %s: %s", at+1, step["do"], fault)
+	for index, step := range steps {
+		if failure := test.step(ctx, test.substitute(step).(map[string]any)); failure != "" {
+			return fmt.Sprintf("step %d, %s: %s", index+1, step["do"], failure)
 		}
 	}
 	return ""
 }
 
-// filled has BASE, KEPT and integers in text form replaced.
-func (one *testCase) filled(part any) any {
+// substitute replaces BASE, KEPT and integers in text form with their values.
+func (test *testCase) substitute(part any) any {
 	switch part := part.(type) {
 	case string:
-		if name, isKept := strings.CutPrefix(part, "KEPT "); isKept {
-			return one.kept[name]
+		if name, isSaved := strings.CutPrefix(part, "KEPT "); isSaved {
+			return test.saved[name]
 		}
-		return strings.ReplaceAll(part, "BASE", one.base)
+		return strings.ReplaceAll(part, "BASE", test.base)
 	case []any:
-		found := make([]any, len(part))
-		for at, inner := range part {
-			found[at] = one.filled(inner)
+		result := make([]any, len(part))
+		for index, inner := range part {
+			result[index] = test.substitute(inner)
 		}
-		return found
+		return result
 	case map[string]any:
 		if text, isInteger := part["integer"].(string); isInteger {
 			number, err := strconv.ParseInt(text, 10, 64)
@@ -78,83 +78,83 @@ func (one *testCase) filled(part any) any {
 			}
 			return number
 		}
-		found := map[string]any{}
+		result := map[string]any{}
 		for name, inner := range part {
-			found[name] = one.filled(inner)
+			result[name] = test.substitute(inner)
 		}
-		return found
+		return result
 	}
 	return part
 }
 
-func (one *testCase) step(ctx context.Context, step map[string]any) string {
+func (test *testCase) step(ctx context.Context, step map[string]any) string {
 	do, isKnown := steps[step["do"].(string)]
 	if !isKnown {
-		return "this runner cannot do it"
+		return "this runner does not support the step"
 	}
-	words, _ := step["with"].(map[string]any)
-	found, err := do(one, ctx, arguments(words))
-	wanted, mustFail := step["fails"].(string)
+	args, _ := step["with"].(map[string]any)
+	result, err := do(test, ctx, arguments(args))
+	expected, mustFail := step["fails"].(string)
 	if err != nil {
-		var failed *edgegateway.Error
-		if !mustFail || !errors.Is(err, kinds[wanted]) || !errors.As(err, &failed) {
+		var callErr *edgegateway.Error
+		if !mustFail || !errors.Is(err, kinds[expected]) || !errors.As(err, &callErr) {
 			return fmt.Sprintf("%T: %s", err, err)
 		}
-		if field, isNamed := step["field"]; isNamed && field != failed.Field {
-			return fmt.Sprintf("field: found %s, expected %s", failed.Field, field)
+		if field, hasField := step["field"]; hasField && field != callErr.Field {
+			return fmt.Sprintf("field: found %s, expected %s", callErr.Field, field)
 		}
 		return ""
 	}
 	if mustFail {
-		return fmt.Sprintf("found %v, expected it to fail with %s", found, wanted)
+		return fmt.Sprintf("found %v, expected it to fail with %s", result, expected)
 	}
-	if name, isKept := step["keep"].(string); isKept {
-		one.kept[name] = found
+	if name, isSaved := step["keep"].(string); isSaved {
+		test.saved[name] = result
 	}
-	if gives, isSaid := step["gives"]; isSaid {
-		return difference(asJSON(found), asJSON(gives), "answer")
+	if gives, hasExpected := step["gives"]; hasExpected {
+		return difference(asJSON(result), asJSON(gives), "answer")
 	}
 	return ""
 }
 
-// difference says what is not as the case wants it. It may have more than that.
-func difference(found, wanted any, place string) string {
-	fields, isMap := wanted.(map[string]any)
-	there, hasFields := found.(map[string]any)
-	if isMap && hasFields && place != "answer.labels" {
-		for name, one := range fields {
-			if fault := difference(there[name], one, place+"."+name); fault != "" {
-				return fault
+// difference describes the first mismatch, or returns an empty string. The actual value may have additional fields.
+func difference(actual, expected any, path string) string {
+	fields, isMap := expected.(map[string]any)
+	actualFields, hasFields := actual.(map[string]any)
+	if isMap && hasFields && path != "answer.labels" {
+		for name, item := range fields {
+			if failure := difference(actualFields[name], item, path+"."+name); failure != "" {
+				return failure
 			}
 		}
 		return ""
 	}
-	items, isList := wanted.([]any)
-	others, hasItems := found.([]any)
-	if isList && hasItems && len(items) == len(others) {
-		for at, one := range items {
-			if fault := difference(others[at], one, fmt.Sprintf("%s[%d]", place, at)); fault != "" {
-				return fault
+	items, isList := expected.([]any)
+	actualItems, hasItems := actual.([]any)
+	if isList && hasItems && len(items) == len(actualItems) {
+		for index, item := range items {
+			if failure := difference(actualItems[index], item, fmt.Sprintf("%s[%d]", path, index)); failure != "" {
+				return failure
 			}
 		}
 		return ""
 	}
-	if reflect.DeepEqual(found, wanted) {
+	if reflect.DeepEqual(actual, expected) {
 		return ""
 	}
-	return fmt.Sprintf("%s: found %.200v, expected %.200v", place, found, wanted)
+	return fmt.Sprintf("%s: found %.200v, expected %.200v", path, actual, expected)
 }
 
-// asJSON makes numbers and lists of any type the same.
-func asJSON(value any) (found any) {
+// asJSON normalises numbers and lists of any type by a round trip through JSON.
+func asJSON(value any) (result any) {
 	text, err := json.Marshal(value)
 	if err == nil {
 		decoder := json.NewDecoder(bytes.NewReader(text))
 		decoder.UseNumber()
-		err = decoder.Decode(&found)
+		err = decoder.Decode(&result)
 	}
 	if err != nil {
 		panic(err)
 	}
-	return found
+	return result
 }

@@ -16,44 +16,44 @@ var harness = bufio.NewReader(os.Stdin)
 
 func init() { maps.Copy(steps, faultSteps) }
 
-// faultSteps cause faults, and check limits and leases.
+// faultSteps inject faults, and check limits and leases.
 var faultSteps = map[string]action{
-	"client": func(running *testCase, ctx context.Context, words arguments) (any, error) {
-		options := running.options
-		options.Timeout = words.seconds("timeout_s")
-		client, err := edgegateway.NewClient(options, running.addresses[:words.number("gateways")]...)
+	"client": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		options := test.options
+		options.Timeout = args.seconds("timeout_s")
+		client, err := edgegateway.NewClient(options, test.addresses[:args.number("gateways")]...)
 		if err == nil {
-			running.client = client
+			test.client = client
 			context.AfterFunc(ctx, func() { client.Close() })
 		}
 		return nil, err
 	},
-	"fault": func(_ *testCase, _ context.Context, words arguments) (any, error) {
-		if err := json.NewEncoder(os.Stdout).Encode(map[string]any{"request": words}); err != nil {
+	"fault": func(_ *testCase, _ context.Context, args arguments) (any, error) {
+		if err := json.NewEncoder(os.Stdout).Encode(map[string]any{"request": args}); err != nil {
 			return nil, err
 		}
 		return harness.ReadString('\n')
 	},
-	"sleep": func(_ *testCase, _ context.Context, words arguments) (any, error) {
-		time.Sleep(words.seconds("seconds"))
+	"sleep": func(_ *testCase, _ context.Context, args arguments) (any, error) {
+		time.Sleep(args.seconds("seconds"))
 		return nil, nil
 	},
-	"write_large": func(running *testCase, ctx context.Context, words arguments) (any, error) {
-		return running.client.Write(ctx, edgegateway.Write{Key: words.text("key"), Value: make([]byte, words.number("size"))})
+	"write_large": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return test.client.Write(ctx, edgegateway.Write{Key: args.text("key"), Value: make([]byte, args.number("size"))})
 	},
-	"check_lease": func(running *testCase, _ context.Context, _ arguments) (any, error) {
-		return true, running.lease.Check()
+	"check_lease": func(test *testCase, _ context.Context, _ arguments) (any, error) {
+		return true, test.lease.Check()
 	},
-	"await_lost": func(running *testCase, _ context.Context, _ arguments) (any, error) {
+	"await_lost": func(test *testCase, _ context.Context, _ arguments) (any, error) {
 		select {
-		case <-running.lost:
+		case <-test.lost:
 			return true, nil
 		case <-time.After(time.Minute):
-			return nil, errors.New("the loss was not notified")
+			return nil, errors.New("the loss of the lease was not reported")
 		}
 	},
 }
 
-func (words arguments) seconds(name string) time.Duration {
-	return time.Duration(words[name].(float64) * float64(time.Second))
+func (args arguments) seconds(name string) time.Duration {
+	return time.Duration(args[name].(float64) * float64(time.Second))
 }

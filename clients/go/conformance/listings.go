@@ -9,16 +9,16 @@ import (
 
 func init() { maps.Copy(steps, listingSteps) }
 
-// listingSteps are those of "list, then watch".
+// listingSteps are the steps for "list, then watch".
 var listingSteps = map[string]action{
-	"list_all": func(running *testCase, ctx context.Context, words arguments) (any, error) {
-		return summary(running.client.ListAll(ctx, words.text("prefix")))
+	"list_all": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return summary(test.client.ListAll(ctx, args.text("prefix")))
 	},
-	"query_all": func(running *testCase, ctx context.Context, words arguments) (any, error) {
-		return summary(running.client.QueryAll(ctx, queryOf(words)))
+	"query_all": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return summary(test.client.QueryAll(ctx, queryOf(args)))
 	},
-	"watch_after": func(running *testCase, ctx context.Context, words arguments) (any, error) {
-		return running.client.WatchFrom(ctx, words["listing"].(arguments).number("revision")+1, words.text("prefix"))
+	"watch_after": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return test.client.WatchFrom(ctx, args["listing"].(arguments).number("revision")+1, args.text("prefix"))
 	},
 }
 
@@ -26,13 +26,13 @@ func summary(listing edgegateway.Listing, err error) (any, error) {
 	return arguments{"count": len(listing.Entries), "revision": listing.Revision}, err
 }
 
-func queryOf(words arguments) edgegateway.Query {
-	where := filterOf(words["where"].(map[string]any))
-	query := edgegateway.Query{Prefix: words.text("prefix"), Where: where, MinRevision: words.number("min_revision")}
-	if words["sort"] != nil {
-		query.Sort = words.texts("sort")
+func queryOf(args arguments) edgegateway.Query {
+	where := filterOf(args["where"].(map[string]any))
+	query := edgegateway.Query{Prefix: args.text("prefix"), Where: where, MinRevision: args.number("min_revision")}
+	if args["sort"] != nil {
+		query.Sort = args.texts("sort")
 	}
-	if size := words.optional("page_size"); size != nil {
+	if size := args.optional("page_size"); size != nil {
 		query.PageSize = int32(*size)
 	}
 	return query

@@ -1,4 +1,5 @@
-// Command conformance runs the cases with the Go SDK; one line of JSON for each case. See clients/conformance/README.md.
+// Command conformance runs the cases with the Go SDK and prints one line of JSON per case. See
+// clients/conformance/README.md.
 package main
 
 import (
@@ -19,11 +20,11 @@ func main() {
 	rounds := flag.Int("rounds", 1, "")
 	list := flag.String("list", "../conformance/cases.json", "the file with the cases")
 	flag.Parse()
-	isWell, err := run(options, flag.Args(), *list, *rounds)
+	allPassed, err := run(options, flag.Args(), *list, *rounds)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
-	if err != nil || !isWell {
+	if err != nil || !allPassed {
 		os.Exit(1)
 	}
 }
@@ -47,17 +48,17 @@ func run(options edgegateway.Options, addresses []string, list string, rounds in
 		return false, err
 	}
 	defer client.Close()
-	isWell := true
+	allPassed := true
 	for range rounds {
-		for _, one := range file.Cases {
-			fault := newCase(client, options, addresses).run(context.Background(), one.Steps)
-			isWell = isWell && fault == ""
-			line, err := json.Marshal(map[string]string{"case": one.Name, "fault": fault})
+		for _, test := range file.Cases {
+			failure := newCase(client, options, addresses).run(context.Background(), test.Steps)
+			allPassed = allPassed && failure == ""
+			line, err := json.Marshal(map[string]string{"case": test.Name, "fault": failure})
 			if err != nil {
 				return false, err
 			}
 			fmt.Println(string(line))
 		}
 	}
-	return isWell, nil
+	return allPassed, nil
 }

@@ -20,19 +20,19 @@ import (
 	"edgegateway"
 )
 
-// arguments of a step, as JSON has them.
+// arguments are the arguments of a step, as parsed from JSON.
 type arguments map[string]any
 
-func (words arguments) text(name string) string {
-	text, _ := words[name].(string)
+func (args arguments) text(name string) string {
+	text, _ := args[name].(string)
 	return text
 }
 
-func (words arguments) number(name string) int64 { return *words.optional(name) }
+func (args arguments) number(name string) int64 { return *args.optional(name) }
 
-// optional is nil where the argument is missing. Numbers of earlier answers are integers.
-func (words arguments) optional(name string) *int64 {
-	switch number := words[name].(type) {
+// optional returns a numeric argument, or nil if it is missing. Numbers from earlier results are integers.
+func (args arguments) optional(name string) *int64 {
+	switch number := args[name].(type) {
 	case float64:
 		return edgegateway.Revision(int64(number))
 	case int64:
@@ -41,100 +41,100 @@ func (words arguments) optional(name string) *int64 {
 	return nil
 }
 
-func (words arguments) texts(name string) []string {
-	var found []string
-	for _, one := range words[name].([]any) {
-		found = append(found, one.(string))
+func (args arguments) texts(name string) []string {
+	var result []string
+	for _, item := range args[name].([]any) {
+		result = append(result, item.(string))
 	}
-	return found
+	return result
 }
 
-// each argument of a list.
-func (words arguments) each(name string) []arguments {
-	var found []arguments
-	for _, one := range words[name].([]any) {
-		found = append(found, one.(map[string]any))
+// each returns the items of a list argument.
+func (args arguments) each(name string) []arguments {
+	var result []arguments
+	for _, item := range args[name].([]any) {
+		result = append(result, item.(map[string]any))
 	}
-	return found
+	return result
 }
 
 type action func(*testCase, context.Context, arguments) (any, error)
 
 var steps = map[string]action{
-	"get_in": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		options := one.options
-		options.Secret = words.text("secret")
-		other, err := edgegateway.NewClient(options, one.addresses...)
+	"get_in": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		options := test.options
+		options.Secret = args.text("secret")
+		other, err := edgegateway.NewClient(options, test.addresses...)
 		if err != nil {
 			return nil, err
 		}
 		defer other.Close()
 		return other.Read(ctx, "any")
 	},
-	"read": func(one *testCase, ctx context.Context, words arguments) (any, error) {
+	"read": func(test *testCase, ctx context.Context, args arguments) (any, error) {
 		var options []edgegateway.ReadOption
-		if words["may_be_old"] == true {
+		if args["may_be_old"] == true {
 			options = append(options, edgegateway.MayBeOld)
 		}
-		entry, err := one.client.Read(ctx, words.text("key"), options...)
-		return shown(entry), err
+		entry, err := test.client.Read(ctx, args.text("key"), options...)
+		return entryJSON(entry), err
 	},
-	"read_many": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		entries, err := one.client.ReadMany(ctx, words.texts("keys"))
-		found := make([]any, len(entries))
-		for at, entry := range entries {
+	"read_many": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		entries, err := test.client.ReadMany(ctx, args.texts("keys"))
+		result := make([]any, len(entries))
+		for index, entry := range entries {
 			if entry != nil {
-				found[at] = shown(*entry)
+				result[index] = entryJSON(*entry)
 			}
 		}
-		return found, err
+		return result, err
 	},
-	"list": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		if words["keys_only"] == true {
-			return all(one.client.ListKeys(ctx, words.text("prefix")), shown)
+	"list": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		if args["keys_only"] == true {
+			return collect(test.client.ListKeys(ctx, args.text("prefix")), entryJSON)
 		}
-		return all(one.client.List(ctx, words.text("prefix")), shown)
+		return collect(test.client.List(ctx, args.text("prefix")), entryJSON)
 	},
-	"count": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		entries, err := all(one.client.List(ctx, words.text("prefix")), shown)
+	"count": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		entries, err := collect(test.client.List(ctx, args.text("prefix")), entryJSON)
 		return len(entries), err
 	},
-	"query": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		return all(one.client.Query(ctx, queryOf(words)), shown)
+	"query": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return collect(test.client.Query(ctx, queryOf(args)), entryJSON)
 	},
-	"write": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		return one.client.Write(ctx, writeOf(words))
+	"write": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return test.client.Write(ctx, writeOf(args))
 	},
-	"write_many": func(one *testCase, ctx context.Context, words arguments) (any, error) {
+	"write_many": func(test *testCase, ctx context.Context, args arguments) (any, error) {
 		var writes []edgegateway.Write
-		for _, write := range words.each("writes") {
+		for _, write := range args.each("writes") {
 			writes = append(writes, writeOf(write))
 		}
-		return one.client.WriteMany(ctx, writes...)
+		return test.client.WriteMany(ctx, writes...)
 	},
-	"write_each": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		writes := words.each("writes")
-		found := make([]any, len(writes))
-		var running sync.WaitGroup
-		for at, write := range writes {
-			running.Go(func() {
-				found[at] = ""
-				if _, err := one.client.Write(ctx, writeOf(write)); err != nil {
-					found[at] = nameOf(err)
+	"write_each": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		writes := args.each("writes")
+		result := make([]any, len(writes))
+		var group sync.WaitGroup
+		for index, write := range writes {
+			group.Go(func() {
+				result[index] = ""
+				if _, err := test.client.Write(ctx, writeOf(write)); err != nil {
+					result[index] = nameOf(err)
 				}
 			})
 		}
-		running.Wait()
-		return found, nil
+		group.Wait()
+		return result, nil
 	},
-	"fill": func(one *testCase, ctx context.Context, words arguments) (any, error) {
+	"fill": func(test *testCase, ctx context.Context, args arguments) (any, error) {
 		var writes []edgegateway.Write
-		count := words.number("count")
+		count := args.number("count")
 		for number := range count {
-			key := fmt.Sprintf("%s%06d", words.text("prefix"), number)
+			key := fmt.Sprintf("%s%06d", args.text("prefix"), number)
 			writes = append(writes, edgegateway.Write{Key: key, Value: []byte("x")})
 			if len(writes) == 100 || number == count-1 {
-				if _, err := one.client.WriteMany(ctx, writes...); err != nil {
+				if _, err := test.client.WriteMany(ctx, writes...); err != nil {
 					return nil, err
 				}
 				writes = nil
@@ -142,37 +142,37 @@ var steps = map[string]action{
 		}
 		return nil, nil
 	},
-	"delete": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		if revision := words.optional("if_revision"); revision != nil {
-			return one.client.DeleteIf(ctx, words.text("key"), *revision)
+	"delete": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		if revision := args.optional("if_revision"); revision != nil {
+			return test.client.DeleteIf(ctx, args.text("key"), *revision)
 		}
-		return one.client.Delete(ctx, words.text("key"))
+		return test.client.Delete(ctx, args.text("key"))
 	},
-	"delete_many": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		return one.client.DeleteMany(ctx, words.texts("keys")...)
+	"delete_many": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return test.client.DeleteMany(ctx, args.texts("keys")...)
 	},
-	"transact": func(one *testCase, ctx context.Context, words arguments) (any, error) {
+	"transact": func(test *testCase, ctx context.Context, args arguments) (any, error) {
 		var conditions []edgegateway.Condition
-		for _, condition := range words.each("conditions") {
+		for _, condition := range args.each("conditions") {
 			if revision := condition.optional("revision"); revision != nil {
 				conditions = append(conditions, edgegateway.HasRevision(condition.text("key"), *revision))
 			} else {
 				conditions = append(conditions, edgegateway.HasValue(condition.text("key"), []byte(condition.text("value"))))
 			}
 		}
-		return one.client.Transact(ctx, conditions, operationsOf(words["then"]), operationsOf(words["otherwise"]))
+		return test.client.Transact(ctx, conditions, operationsOf(args["then"]), operationsOf(args["otherwise"]))
 	},
 	"add": add,
-	"watch": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		if revision := words.optional("from_revision"); revision != nil {
-			return one.client.WatchFrom(ctx, *revision, words.text("prefix"))
+	"watch": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		if revision := args.optional("from_revision"); revision != nil {
+			return test.client.WatchFrom(ctx, *revision, args.text("prefix"))
 		}
-		return one.client.Watch(ctx, words.text("prefix"))
+		return test.client.Watch(ctx, args.text("prefix"))
 	},
-	"next": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		var found []any
-		for range words.number("count") {
-			change, err := words["watch"].(*edgegateway.Watch).Next()
+	"next": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		var result []any
+		for range args.number("count") {
+			change, err := args["watch"].(*edgegateway.Watch).Next()
 			if err != nil {
 				return nil, err
 			}
@@ -180,103 +180,103 @@ var steps = map[string]action{
 			if change.Entry != nil {
 				fields["value"] = string(change.Entry.Value)
 			}
-			found = append(found, fields)
+			result = append(result, fields)
 		}
-		return found, nil
+		return result, nil
 	},
-	"lease": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		lease, err := one.client.Lease(ctx, time.Duration(words.number("seconds"))*time.Second)
+	"lease": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		lease, err := test.client.Lease(ctx, time.Duration(args.number("seconds"))*time.Second)
 		if err != nil {
 			return nil, err
 		}
-		one.lease = lease
-		if words["notify"] == true {
-			one.lost = lease.Lost()
+		test.lease = lease
+		if args["notify"] == true {
+			test.lost = lease.Lost()
 		}
 		return lease.ID, nil
 	},
-	"end_lease": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		return nil, one.lease.End(ctx)
+	"end_lease": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return nil, test.lease.End(ctx)
 	},
-	"upload": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		write := writeOf(words)
+	"upload": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		write := writeOf(args)
 		object := edgegateway.Object{Key: write.Key, ContentType: write.ContentType, Labels: write.Labels, IfRevision: write.IfRevision}
-		entry, err := one.client.Upload(ctx, object, bytes.NewReader(contentOf(words["content"].(map[string]any))))
-		return shown(entry), err
+		entry, err := test.client.Upload(ctx, object, bytes.NewReader(contentOf(args["content"].(map[string]any))))
+		return entryJSON(entry), err
 	},
-	"download": func(one *testCase, ctx context.Context, words arguments) (any, error) {
+	"download": func(test *testCase, ctx context.Context, args arguments) (any, error) {
 		folder, err := os.MkdirTemp("", "conformance-")
 		if err != nil {
 			return nil, err
 		}
 		defer os.RemoveAll(folder)
 		path := filepath.Join(folder, "file")
-		if _, err := one.client.DownloadFile(ctx, words.text("key"), path); err != nil {
+		if _, err := test.client.DownloadFile(ctx, args.text("key"), path); err != nil {
 			return nil, err
 		}
 		data, err := os.ReadFile(path)
 		sum := sha256.Sum256(data)
 		return map[string]any{"size": len(data), "sha256": hex.EncodeToString(sum[:])}, err
 	},
-	"open_at": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		file, err := one.client.Open(ctx, words.text("key"))
+	"open_at": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		file, err := test.client.Open(ctx, args.text("key"))
 		if err != nil {
 			return nil, err
 		}
 		defer file.Close()
-		if _, err := file.Seek(words.number("offset"), io.SeekStart); err != nil {
+		if _, err := file.Seek(args.number("offset"), io.SeekStart); err != nil {
 			return nil, err
 		}
-		data, err := io.ReadAll(io.LimitReader(file, words.number("size")))
+		data, err := io.ReadAll(io.LimitReader(file, args.number("size")))
 		return hex.EncodeToString(data), err
 	},
-	"versions": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		entries, err := one.client.Versions(ctx, words.text("key"))
-		found := make([]any, len(entries))
-		for at, entry := range entries {
-			found[at] = shown(entry)
+	"versions": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		entries, err := test.client.Versions(ctx, args.text("key"))
+		result := make([]any, len(entries))
+		for index, entry := range entries {
+			result[index] = entryJSON(entry)
 		}
-		return found, err
+		return result, err
 	},
-	"tags": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		return all(one.client.Tags(ctx, words.text("match")), func(tag edgegateway.Tag) any {
+	"tags": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		return collect(test.client.Tags(ctx, args.text("match")), func(tag edgegateway.Tag) any {
 			return map[string]any{"name": tag.Name, "unit": tag.Unit, "is_writable": tag.IsWritable}
 		})
 	},
-	"read_tags": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		readings, err := one.client.ReadTags(ctx, words.texts("tags")...)
-		found := make([]any, len(readings))
-		for at, reading := range readings {
-			found[at] = shownReading(reading)
+	"read_tags": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		readings, err := test.client.ReadTags(ctx, args.texts("tags")...)
+		result := make([]any, len(readings))
+		for index, reading := range readings {
+			result[index] = readingJSON(reading)
 		}
-		return found, err
+		return result, err
 	},
-	"command": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		value := words["value"]
+	"command": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		value := args["value"]
 		if number, isNumber := value.(float64); isNumber && number == math.Trunc(number) {
 			value = int64(number)
 		}
-		result, err := one.client.Command(ctx, words.text("tag"), value, 0)
+		result, err := test.client.Command(ctx, args.text("tag"), value, 0)
 		return map[string]any{"state": result.State, "reason": result.Reason}, err
 	},
-	"await_tag": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		for update, err := range one.client.SubscribeTags(ctx, words.text("tag")) {
+	"await_tag": func(test *testCase, ctx context.Context, args arguments) (any, error) {
+		for update, err := range test.client.SubscribeTags(ctx, args.text("tag")) {
 			if err != nil {
 				return nil, err
 			}
 			for _, reading := range update.Readings {
-				if asJSON(reading.Value) == asJSON(words["value"]) {
-					return shownReading(reading), nil
+				if asJSON(reading.Value) == asJSON(args["value"]) {
+					return readingJSON(reading), nil
 				}
 			}
 		}
 		return nil, errors.New("the subscription ended")
 	},
-	"await_history": func(one *testCase, ctx context.Context, words arguments) (any, error) {
+	"await_history": func(test *testCase, ctx context.Context, args arguments) (any, error) {
 		for {
 			count := int64(0)
-			history := edgegateway.History{Tags: []string{words.text("tag")}, Begin: time.Now().Add(-time.Hour)}
-			for reading, err := range one.client.History(ctx, history) {
+			history := edgegateway.History{Tags: []string{args.text("tag")}, Begin: time.Now().Add(-time.Hour)}
+			for reading, err := range test.client.History(ctx, history) {
 				if err != nil {
 					return nil, err
 				}
@@ -284,7 +284,7 @@ var steps = map[string]action{
 					count++
 				}
 			}
-			if count >= words.number("count") {
+			if count >= args.number("count") {
 				return true, nil
 			}
 			time.Sleep(200 * time.Millisecond)
@@ -292,11 +292,11 @@ var steps = map[string]action{
 	},
 }
 
-// add counts up by compare-and-set; the last number.
-func add(one *testCase, ctx context.Context, words arguments) (any, error) {
-	key := words.text("key")
-	for done := int64(0); done < words.number("times"); {
-		before, err := one.client.Read(ctx, key)
+// add increments a counter by compare-and-set and returns its final value.
+func add(test *testCase, ctx context.Context, args arguments) (any, error) {
+	key := args.text("key")
+	for done := int64(0); done < args.number("times"); {
+		before, err := test.client.Read(ctx, key)
 		if errors.Is(err, edgegateway.NotFound) {
 			before, err = edgegateway.Entry{Value: []byte("0")}, nil
 		}
@@ -307,61 +307,61 @@ func add(one *testCase, ctx context.Context, words arguments) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		_, err = one.client.Write(ctx, edgegateway.Write{Key: key, Value: []byte(strconv.Itoa(number + 1)), IfRevision: &before.Revision})
+		_, err = test.client.Write(ctx, edgegateway.Write{Key: key, Value: []byte(strconv.Itoa(number + 1)), IfRevision: &before.Revision})
 		if err == nil {
 			done++
 		} else if !errors.Is(err, edgegateway.Changed) {
 			return nil, err
 		}
 	}
-	last, err := one.client.Read(ctx, key)
+	last, err := test.client.Read(ctx, key)
 	if err != nil {
 		return nil, err
 	}
 	return strconv.Atoi(string(last.Value))
 }
 
-func all[Item any](items iter.Seq2[Item, error], show func(Item) any) ([]any, error) {
-	found := []any{}
+func collect[Item any](items iter.Seq2[Item, error], convert func(Item) any) ([]any, error) {
+	result := []any{}
 	for item, err := range items {
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, show(item))
+		result = append(result, convert(item))
 	}
-	return found, nil
+	return result, nil
 }
 
-func shown(entry edgegateway.Entry) any {
+func entryJSON(entry edgegateway.Entry) any {
 	labels := map[string]any{}
 	for name, value := range entry.Labels {
-		if moment, isTime := value.(time.Time); isTime {
-			value = map[string]any{"time": moment.Format(time.RFC3339Nano)}
+		if timestamp, isTime := value.(time.Time); isTime {
+			value = map[string]any{"time": timestamp.Format(time.RFC3339Nano)}
 		}
 		labels[name] = value
 	}
-	found := map[string]any{
+	result := map[string]any{
 		"key": entry.Key, "revision": entry.Revision, "created_revision": entry.CreatedRevision, "labels": labels, "value": nil,
 		"lease": entry.Lease, "content_type": entry.ContentType, "is_object": entry.IsObject, "size": entry.Size, "sha256": hex.EncodeToString(entry.SHA256),
 	}
 	if entry.Value != nil {
-		found["value"] = string(entry.Value)
+		result["value"] = string(entry.Value)
 	}
-	return found
+	return result
 }
 
-func shownReading(reading edgegateway.Reading) any {
+func readingJSON(reading edgegateway.Reading) any {
 	return map[string]any{"tag": reading.Tag, "value": reading.Value, "quality": reading.Quality}
 }
 
 func labelOf(value any) any {
 	switch value := value.(type) {
 	case map[string]any:
-		moment, err := time.Parse(time.RFC3339, value["time"].(string))
+		timestamp, err := time.Parse(time.RFC3339, value["time"].(string))
 		if err != nil {
 			panic(err)
 		}
-		return moment
+		return timestamp
 	case float64:
 		if value == math.Trunc(value) {
 			return int64(value)
@@ -370,41 +370,41 @@ func labelOf(value any) any {
 	return value
 }
 
-func writeOf(words arguments) edgegateway.Write {
+func writeOf(args arguments) edgegateway.Write {
 	labels := edgegateway.Labels{}
-	given, _ := words["labels"].(map[string]any)
+	given, _ := args["labels"].(map[string]any)
 	for name, value := range given {
 		labels[name] = labelOf(value)
 	}
 	write := edgegateway.Write{
-		Key: words.text("key"), Value: []byte(words.text("value")), Labels: labels,
-		ContentType: words.text("content_type"), IfRevision: words.optional("if_revision"),
+		Key: args.text("key"), Value: []byte(args.text("value")), Labels: labels,
+		ContentType: args.text("content_type"), IfRevision: args.optional("if_revision"),
 	}
-	if lease := words.optional("lease"); lease != nil {
+	if lease := args.optional("lease"); lease != nil {
 		write.Lease = *lease
 	}
 	return write
 }
 
 func operationsOf(list any) []edgegateway.Operation {
-	var found []edgegateway.Operation
-	for _, one := range list.([]any) {
-		if key, isKey := one.(string); isKey {
-			found = append(found, edgegateway.Delete(key))
+	var result []edgegateway.Operation
+	for _, item := range list.([]any) {
+		if key, isKey := item.(string); isKey {
+			result = append(result, edgegateway.Delete(key))
 		} else {
-			found = append(found, writeOf(one.(map[string]any)))
+			result = append(result, writeOf(item.(map[string]any)))
 		}
 	}
-	return found
+	return result
 }
 
 func filterOf(where map[string]any) edgegateway.Filter {
 	inner := func(list any) []edgegateway.Filter {
-		var found []edgegateway.Filter
-		for _, one := range list.([]any) {
-			found = append(found, filterOf(one.(map[string]any)))
+		var result []edgegateway.Filter
+		for _, item := range list.([]any) {
+			result = append(result, filterOf(item.(map[string]any)))
 		}
-		return found
+		return result
 	}
 	if not, isNot := where["not"].(map[string]any); isNot {
 		return edgegateway.Not(filterOf(not))
@@ -432,15 +432,15 @@ func filterOf(where map[string]any) edgegateway.Filter {
 	case "exists":
 		return label.Exists()
 	}
-	panic(fmt.Sprintf("this runner does not know %v", where["is"]))
+	panic(fmt.Sprintf("this runner does not support the comparison %v", where["is"]))
 }
 
-// contentOf has numbers of 4 bytes, the highest byte first, that count up.
-func contentOf(words arguments) []byte {
-	size := words.number("size")
-	var found []byte
-	for number := uint32(words.number("begin")); int64(len(found)) < size; number++ {
-		found = binary.BigEndian.AppendUint32(found, number)
+// contentOf returns test content: consecutive 4-byte big-endian numbers.
+func contentOf(args arguments) []byte {
+	size := args.number("size")
+	var result []byte
+	for number := uint32(args.number("begin")); int64(len(result)) < size; number++ {
+		result = binary.BigEndian.AppendUint32(result, number)
 	}
-	return found[:size]
+	return result[:size]
 }

@@ -24,63 +24,63 @@ func unhex(t *testing.T, text string) []byte {
 	return data
 }
 
-func TestAllReadAndWriteTheSameBytes(t *testing.T) {
+func TestGoldenMessages(t *testing.T) {
 	text, err := os.ReadFile("../../../proto/golden/messages.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []struct {
+	var cases []struct {
 		Name, Type, Protobuf, Also string
 		JSON                       json.RawMessage
 		MessagePack                string `json:"message_pack"`
 	}
-	if err := json.Unmarshal(text, &all); err != nil || len(all) == 0 {
-		t.Fatal(len(all), err)
+	if err := json.Unmarshal(text, &cases); err != nil || len(cases) == 0 {
+		t.Fatal(len(cases), err)
 	}
-	for _, golden := range all {
+	for _, golden := range cases {
 		t.Run(golden.Name, func(t *testing.T) {
-			kind, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(golden.Type))
+			messageType, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName(golden.Type))
 			if err != nil {
 				t.Fatal(err)
 			}
-			wanted := kind.New().Interface()
-			if err := protojson.Unmarshal(golden.JSON, wanted); err != nil {
+			expected := messageType.New().Interface()
+			if err := protojson.Unmarshal(golden.JSON, expected); err != nil {
 				t.Fatal(err)
 			}
 			data := unhex(t, golden.MessagePack)
-			if found := Marshal(wanted); !bytes.Equal(found, data) {
-				t.Errorf("wrote %x, expected %x", found, data)
+			if actual := Marshal(expected); !bytes.Equal(actual, data) {
+				t.Errorf("wrote %x, expected %x", actual, data)
 			}
-			for _, one := range [][]byte{data, unhex(t, golden.Also)} {
-				found := kind.New().Interface()
-				if len(one) == 0 {
+			for _, encoded := range [][]byte{data, unhex(t, golden.Also)} {
+				actual := messageType.New().Interface()
+				if len(encoded) == 0 {
 					continue
 				}
-				if err := Unmarshal(one, found); err != nil || !proto.Equal(found, wanted) {
-					t.Errorf("read %v (%v), expected %v", found, err, wanted)
+				if err := Unmarshal(encoded, actual); err != nil || !proto.Equal(actual, expected) {
+					t.Errorf("read %v (%v), expected %v", actual, err, expected)
 				}
 			}
-			found := kind.New().Interface()
-			if err := proto.Unmarshal(unhex(t, golden.Protobuf), found); err != nil || !proto.Equal(found, wanted) {
-				t.Errorf("protobuf: read %v (%v), expected %v", found, err, wanted)
+			actual := messageType.New().Interface()
+			if err := proto.Unmarshal(unhex(t, golden.Protobuf), actual); err != nil || !proto.Equal(actual, expected) {
+				t.Errorf("protobuf: read %v (%v), expected %v", actual, err, expected)
 			}
 		})
 	}
 }
 
-func TestWhatIsNoMessageIsToldWhy(t *testing.T) {
-	for text, says := range map[string]string{
+func TestMalformedInputErrors(t *testing.T) {
+	for text, prefix := range map[string]string{
 		"":                                "found 0 bytes at the end, expected 1",
 		"c1":                              "found the byte 0xc1 at 0",
-		"8080":                            "found 1 bytes behind the message",
+		"8080":                            "found 1 bytes after the message",
 		"8101d9056162":                    "found 4 bytes at the end, expected more",
 		"810105":                          "StorageAddress.key: found int64, expected string",
-		"8101a1ff":                        "found a text at 3 that is not UTF-8",
+		"8101a1ff":                        "found a string at 3 that is not UTF-8",
 		strings.Repeat("91", depthMax+20): "found more than 64",
 	} {
 		err := Unmarshal(unhex(t, text), &schema.StorageAddress{})
-		if err == nil || !strings.HasPrefix(err.Error(), says) {
-			t.Errorf("%s: found %v, expected %s", text, err, says)
+		if err == nil || !strings.HasPrefix(err.Error(), prefix) {
+			t.Errorf("%s: found %v, expected %s", text, err, prefix)
 		}
 	}
 }

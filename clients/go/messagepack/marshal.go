@@ -1,4 +1,4 @@
-// Package messagepack writes and reads messages of the schema as small devices send them over HTTP.
+// Package messagepack encodes and decodes the schema's messages in the format that small devices send over HTTP.
 //
 // A message is a map from field numbers to values. Unset fields are omitted and unknown fields are skipped.
 // StorageAddress and ObjectIdentity are extension types 1 and 2, whose data is their map.
@@ -61,8 +61,8 @@ func appendField(data []byte, field protoreflect.FieldDescriptor, value protoref
 		}
 	case field.IsList():
 		data = msgp.AppendArrayHeader(data, uint32(value.List().Len()))
-		for at := range value.List().Len() {
-			data = appendSingle(data, field, value.List().Get(at))
+		for index := range value.List().Len() {
+			data = appendSingle(data, field, value.List().Get(index))
 		}
 	default:
 		data = appendSingle(data, field, value)
@@ -89,7 +89,7 @@ func appendSingle(data []byte, field protoreflect.FieldDescriptor, value protore
 	case []byte:
 		return msgp.AppendBytes(data, typed)
 	}
-	panic(fmt.Sprintf("%s has a type that the schema did not have", field.FullName()))
+	panic(fmt.Sprintf("%s has an unsupported field type", field.FullName()))
 }
 
 // appendSigned writes a positive value in an unsigned format, which is the shortest.

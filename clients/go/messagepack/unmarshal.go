@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-const depthMax = 64 // of nested lists and maps
+const depthMax = 64 // maximum nesting of lists and maps
 
 // Unmarshal resets the message and fills it from MessagePack data.
 func Unmarshal(data []byte, message proto.Message) error {
@@ -27,7 +27,7 @@ func parse(data []byte) (any, error) {
 	reader := reader{size: len(data), rest: data}
 	parsed, err := reader.value(0)
 	if err == nil && len(reader.rest) > 0 {
-		err = fmt.Errorf("found %d bytes behind the message", len(reader.rest))
+		err = fmt.Errorf("found %d bytes after the message, expected none", len(reader.rest))
 	}
 	return parsed, err
 }
@@ -40,11 +40,11 @@ type (
 // reader returns nil, bool, int64, uint64 (beyond int64), float64, string, []byte, []any, []pair or extension.
 // It is used instead of msgp.ReadIntfBytes, which only allows strings as keys.
 type reader struct {
-	size int // of the whole input
+	size int // length of the entire input
 	rest []byte
 }
 
-// read consumes one value or header with a function of msgp.
+// read consumes one value or header using the msgp function next.
 func read[T any](reader *reader, next func([]byte) (T, []byte, error)) (T, error) {
 	value, rest, err := next(reader.rest)
 	if errors.Is(err, msgp.ErrShortBytes) {
@@ -56,7 +56,7 @@ func read[T any](reader *reader, next func([]byte) (T, []byte, error)) (T, error
 
 func (reader *reader) value(depth int) (any, error) {
 	if depth > depthMax {
-		return nil, fmt.Errorf("found more than %d lists and maps in each other", depthMax)
+		return nil, fmt.Errorf("found more than %d levels of nested lists and maps", depthMax)
 	}
 	if len(reader.rest) == 0 {
 		return nil, errors.New("found 0 bytes at the end, expected 1")
@@ -77,7 +77,7 @@ func (reader *reader) value(depth int) (any, error) {
 	case msgp.StrType:
 		text, err := read(reader, msgp.ReadStringBytes)
 		if err == nil && !utf8.ValidString(text) {
-			err = fmt.Errorf("found a text at %d that is not UTF-8", reader.size-len(reader.rest)-len(text))
+			err = fmt.Errorf("found a string at %d that is not UTF-8", reader.size-len(reader.rest)-len(text))
 		}
 		return text, err
 	case msgp.BinType:
@@ -138,68 +138,68 @@ func (reader *reader) pairs(depth int) (any, error) {
 	return pairs, nil
 }
 
-func fill(message protoreflect.Message, found any) error {
-	kind := message.Descriptor()
-	if packed, isPacked := found.(extension); isPacked && packed.Type == extensions[kind.FullName()] {
+func fill(message protoreflect.Message, parsed any) error {
+	descriptor := message.Descriptor()
+	if packed, isPacked := parsed.(extension); isPacked && packed.Type == extensions[descriptor.FullName()] {
 		var err error
-		if found, err = parse(packed.Data); err != nil {
-			return fmt.Errorf("%s: %w", kind.Name(), err)
+		if parsed, err = parse(packed.Data); err != nil {
+			return fmt.Errorf("%s: %w", descriptor.Name(), err)
 		}
 	}
-	pairs, isMap := found.([]pair)
+	pairs, isMap := parsed.([]pair)
 	if !isMap {
-		return fmt.Errorf("%s: found %T, expected a map", kind.Name(), found)
+		return fmt.Errorf("%s: found %T, expected a map", descriptor.Name(), parsed)
 	}
-	for _, one := range pairs {
-		number, isNumber := one.key.(int64)
-		if !isNumber || one.value == nil || number < 1 || number > math.MaxInt32 {
+	for _, item := range pairs {
+		number, isNumber := item.key.(int64)
+		if !isNumber || item.value == nil || number < 1 || number > math.MaxInt32 {
 			continue
 		}
-		field := kind.Fields().ByNumber(protoreflect.FieldNumber(number))
+		field := descriptor.Fields().ByNumber(protoreflect.FieldNumber(number))
 		if field == nil {
 			continue
 		}
-		if err := set(message, field, one.value); err != nil {
-			return fmt.Errorf("%s.%s: %w", kind.Name(), field.Name(), err)
+		if err := set(message, field, item.value); err != nil {
+			return fmt.Errorf("%s.%s: %w", descriptor.Name(), field.Name(), err)
 		}
 	}
 	return nil
 }
 
-func set(message protoreflect.Message, field protoreflect.FieldDescriptor, found any) error {
+func set(message protoreflect.Message, field protoreflect.FieldDescriptor, parsed any) error {
 	switch {
 	case field.IsMap():
-		pairs, isMap := found.([]pair)
+		pairs, isMap := parsed.([]pair)
 		if !isMap {
-			return fmt.Errorf("found %T, expected a map", found)
+			return fmt.Errorf("found %T, expected a map", parsed)
 		}
 		values := message.Mutable(field).Map()
-		for _, one := range pairs {
-			key, isText := one.key.(string)
+		for _, item := range pairs {
+			key, isText := item.key.(string)
 			if !isText {
-				return fmt.Errorf("found a key of type %T, expected a text", one.key)
+				return fmt.Errorf("found a key of type %T, expected a string", item.key)
 			}
-			value, err := valueOf(field.MapValue(), one.value, values.NewValue)
+			value, err := valueOf(field.MapValue(), item.value, values.NewValue)
 			if err != nil {
 				return err
 			}
 			values.Set(protoreflect.ValueOfString(key).MapKey(), value)
 		}
 	case field.IsList():
-		items, isList := found.([]any)
+		items, isList := parsed.([]any)
 		if !isList {
-			return fmt.Errorf("found %T, expected a list", found)
+			return fmt.Errorf("found %T, expected a list", parsed)
 		}
 		values := message.Mutable(field).List()
-		for _, one := range items {
-			value, err := valueOf(field, one, values.NewElement)
+		for _, item := range items {
+			value, err := valueOf(field, item, values.NewElement)
 			if err != nil {
 				return err
 			}
 			values.Append(value)
 		}
 	default:
-		value, err := valueOf(field, found, func() protoreflect.Value { return message.NewField(field) })
+		value, err := valueOf(field, parsed, func() protoreflect.Value { return message.NewField(field) })
 		if err != nil {
 			return err
 		}
@@ -208,15 +208,15 @@ func set(message protoreflect.Message, field protoreflect.FieldDescriptor, found
 	return nil
 }
 
-// valueOf: `empty` makes a message of the field's type.
-func valueOf(field protoreflect.FieldDescriptor, found any, empty func() protoreflect.Value) (protoreflect.Value, error) {
-	wrong := fmt.Errorf("found %T, expected %s", found, field.Kind())
+// valueOf converts a parsed value to the field's type. newMessage creates an empty message of that type.
+func valueOf(field protoreflect.FieldDescriptor, parsed any, newMessage func() protoreflect.Value) (protoreflect.Value, error) {
+	mismatch := fmt.Errorf("found %T, expected %s", parsed, field.Kind())
 	switch field.Kind() {
 	case protoreflect.MessageKind:
-		value := empty()
-		return value, fill(value.Message(), found)
+		value := newMessage()
+		return value, fill(value.Message(), parsed)
 	case protoreflect.DoubleKind:
-		switch number := found.(type) {
+		switch number := parsed.(type) {
 		case float64:
 			return protoreflect.ValueOfFloat64(number), nil
 		case int64:
@@ -225,7 +225,7 @@ func valueOf(field protoreflect.FieldDescriptor, found any, empty func() protore
 			return protoreflect.ValueOfFloat64(float64(number)), nil
 		}
 	case protoreflect.Uint64Kind:
-		switch number := found.(type) {
+		switch number := parsed.(type) {
 		case uint64:
 			return protoreflect.ValueOfUint64(number), nil
 		case int64:
@@ -234,11 +234,11 @@ func valueOf(field protoreflect.FieldDescriptor, found any, empty func() protore
 			}
 		}
 	case protoreflect.Int64Kind, protoreflect.Sint64Kind:
-		if number, isNumber := found.(int64); isNumber {
+		if number, isNumber := parsed.(int64); isNumber {
 			return protoreflect.ValueOfInt64(number), nil
 		}
 	case protoreflect.Int32Kind, protoreflect.EnumKind:
-		number, isNumber := found.(int64)
+		number, isNumber := parsed.(int64)
 		if isNumber && number == int64(int32(number)) {
 			if field.Kind() == protoreflect.EnumKind {
 				return protoreflect.ValueOfEnum(protoreflect.EnumNumber(number)), nil
@@ -246,19 +246,19 @@ func valueOf(field protoreflect.FieldDescriptor, found any, empty func() protore
 			return protoreflect.ValueOfInt32(int32(number)), nil
 		}
 	case protoreflect.BoolKind:
-		if truth, isTruth := found.(bool); isTruth {
-			return protoreflect.ValueOfBool(truth), nil
+		if boolean, isBool := parsed.(bool); isBool {
+			return protoreflect.ValueOfBool(boolean), nil
 		}
 	case protoreflect.StringKind:
-		if text, isText := found.(string); isText {
+		if text, isText := parsed.(string); isText {
 			return protoreflect.ValueOfString(text), nil
 		}
 	case protoreflect.BytesKind:
-		if data, isData := found.([]byte); isData {
+		if data, isData := parsed.([]byte); isData {
 			return protoreflect.ValueOfBytes(append([]byte{}, data...)), nil
 		}
 	default:
-		wrong = errors.New("has a type that the schema did not have")
+		mismatch = errors.New("unsupported field type")
 	}
-	return protoreflect.Value{}, wrong
+	return protoreflect.Value{}, mismatch
 }

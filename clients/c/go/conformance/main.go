@@ -1,4 +1,5 @@
-// Command conformance runs the cases with the C library; one line of JSON for each case. See clients/conformance/README.md.
+// Command conformance runs the cases with the C library and prints one line of JSON per case. See
+// clients/conformance/README.md.
 package main
 
 import (
@@ -14,7 +15,7 @@ import (
 	edgegateway "edgegatewayc"
 )
 
-type words = map[string]any
+type object = map[string]any
 
 var harness = bufio.NewReader(os.Stdin)
 
@@ -22,16 +23,16 @@ var statuses = map[string]edgegateway.Status{
 	"invalid": 1, "not_found": 2, "changed": 3, "denied": 4, "full": 5, "unavailable": 6, "unknown": 7, "compacted": 8,
 }
 
-// testCase has its keys under a name of its own, and steps can use what others gave.
+// testCase is a running case. Its keys have a unique prefix, and steps can use the results of earlier steps.
 type testCase struct {
 	client  *edgegateway.Client
-	options words
+	options object
 	base    string
-	kept    words
+	saved   object
 }
 
 func main() {
-	options := words{}
+	options := object{}
 	for _, name := range []string{"application", "secret", "authority"} {
 		flag.Func(name, "", func(value string) error { options[name] = value; return nil })
 	}
@@ -45,7 +46,7 @@ func main() {
 	}
 }
 
-func run(options words, list string, rounds int) error {
+func run(options object, list string, rounds int) error {
 	text, err := os.ReadFile(list)
 	if err != nil {
 		return err
@@ -53,7 +54,7 @@ func run(options words, list string, rounds int) error {
 	var file struct {
 		Cases []struct {
 			Name  string
-			Steps []words
+			Steps []object
 		}
 	}
 	if err := json.Unmarshal(text, &file); err != nil {
@@ -64,116 +65,116 @@ func run(options words, list string, rounds int) error {
 		return err
 	}
 	defer client.Close()
-	faults := 0
+	failures := 0
 	for range rounds {
-		for _, one := range file.Cases {
-			running := testCase{client, options, "conformance/" + rand.Text(), words{}}
-			fault := running.run(one.Steps)
-			if running.client != client {
-				running.client.Close()
+		for _, spec := range file.Cases {
+			test := testCase{client, options, "conformance/" + rand.Text(), object{}}
+			failure := test.run(spec.Steps)
+			if test.client != client {
+				test.client.Close()
 			}
-			line, err := json.Marshal(words{"case": one.Name, "fault": fault})
+			line, err := json.Marshal(object{"case": spec.Name, "fault": failure})
 			if err != nil {
 				return err
 			}
 			fmt.Println(string(line))
-			faults += min(1, len(fault))
+			failures += min(1, len(failure))
 		}
 	}
-	if faults > 0 {
-		return fmt.Errorf("%d cases failed", faults)
+	if failures > 0 {
+		return fmt.Errorf("%d cases failed", failures)
 	}
 	return nil
 }
 
-// run says what went wrong.
-func (one *testCase) run(steps []words) string {
-	for at, step := range steps {
-		if fault := one.step(one.filled(step).(words)); fault != "" {
-			return fmt.Sprintf("step %d, %s: %s", at+1, step["do"], fault)
+// run executes the steps and describes the first failure, or returns an empty string.
+func (test *testCase) run(steps []object) string {
+	for index, step := range steps {
+		if failure := test.step(test.substitute(step).(object)); failure != "" {
+			return fmt.Sprintf("step %d, %s: %s", index+1, step["do"], failure)
 		}
 	}
 	return ""
 }
 
-// filled has BASE, KEPT and integers in text form replaced.
-func (one *testCase) filled(part any) any {
+// substitute replaces BASE, KEPT and integers in text form with their values.
+func (test *testCase) substitute(part any) any {
 	switch part := part.(type) {
 	case string:
-		if name, isKept := strings.CutPrefix(part, "KEPT "); isKept {
-			return one.kept[name]
+		if name, isSaved := strings.CutPrefix(part, "KEPT "); isSaved {
+			return test.saved[name]
 		}
-		return strings.ReplaceAll(part, "BASE", one.base)
+		return strings.ReplaceAll(part, "BASE", test.base)
 	case []any:
-		found := make([]any, len(part))
-		for at, inner := range part {
-			found[at] = one.filled(inner)
+		result := make([]any, len(part))
+		for index, inner := range part {
+			result[index] = test.substitute(inner)
 		}
-		return found
-	case words:
+		return result
+	case object:
 		if text, isInteger := part["integer"].(string); isInteger {
 			return json.Number(text)
 		}
-		found := words{}
+		result := object{}
 		for name, inner := range part {
-			found[name] = one.filled(inner)
+			result[name] = test.substitute(inner)
 		}
-		return found
+		return result
 	}
 	return part
 }
 
-func (one *testCase) step(step words) string {
-	with, _ := step["with"].(words)
-	found, err := one.execute(step["do"].(string), with)
-	wanted, mustFail := step["fails"].(string)
-	var failed *edgegateway.Error
+func (test *testCase) step(step object) string {
+	args, _ := step["with"].(object)
+	result, err := test.execute(step["do"].(string), args)
+	expected, mustFail := step["fails"].(string)
+	var callErr *edgegateway.Error
 	switch {
-	case errors.As(err, &failed) && mustFail && failed.Status == statuses[wanted]:
-		if field, isNamed := step["field"]; isNamed && field != failed.Field {
-			return fmt.Sprintf("field: found %s, expected %s", failed.Field, field)
+	case errors.As(err, &callErr) && mustFail && callErr.Status == statuses[expected]:
+		if field, hasField := step["field"]; hasField && field != callErr.Field {
+			return fmt.Sprintf("field: found %s, expected %s", callErr.Field, field)
 		}
 		return ""
 	case err != nil:
 		return err.Error()
 	case mustFail:
-		return fmt.Sprintf("found %v, expected it to fail with %s", found, wanted)
+		return fmt.Sprintf("found %v, expected it to fail with %s", result, expected)
 	}
-	if name, isKept := step["keep"].(string); isKept {
-		one.kept[name] = found
+	if name, isSaved := step["keep"].(string); isSaved {
+		test.saved[name] = result
 	}
-	if gives, isSaid := step["gives"]; isSaid {
-		return difference(found, gives, "answer")
+	if gives, hasExpected := step["gives"]; hasExpected {
+		return difference(result, gives, "answer")
 	}
 	return ""
 }
 
-// difference says what is not as the case wants it. It may have more than that.
-func difference(found, wanted any, place string) string {
-	fields, isMap := wanted.(words)
-	there, hasFields := found.(words)
-	if isMap && hasFields && place != "answer.labels" {
-		for name, one := range fields {
-			if fault := difference(there[name], one, place+"."+name); fault != "" {
-				return fault
+// difference describes the first mismatch, or returns an empty string. The actual value may have additional fields.
+func difference(actual, expected any, path string) string {
+	fields, isMap := expected.(object)
+	actualFields, hasFields := actual.(object)
+	if isMap && hasFields && path != "answer.labels" {
+		for name, item := range fields {
+			if failure := difference(actualFields[name], item, path+"."+name); failure != "" {
+				return failure
 			}
 		}
 		return ""
 	}
-	items, isList := wanted.([]any)
-	others, hasItems := found.([]any)
-	if isList && hasItems && len(items) == len(others) {
-		for at, one := range items {
-			if fault := difference(others[at], one, fmt.Sprintf("%s[%d]", place, at)); fault != "" {
-				return fault
+	items, isList := expected.([]any)
+	actualItems, hasItems := actual.([]any)
+	if isList && hasItems && len(items) == len(actualItems) {
+		for index, item := range items {
+			if failure := difference(actualItems[index], item, fmt.Sprintf("%s[%d]", path, index)); failure != "" {
+				return failure
 			}
 		}
 		return ""
 	}
-	if asJSON(found) == asJSON(wanted) {
+	if asJSON(actual) == asJSON(expected) {
 		return ""
 	}
-	return fmt.Sprintf("%s: found %.200v, expected %.200v", place, found, wanted)
+	return fmt.Sprintf("%s: found %.200v, expected %.200v", path, actual, expected)
 }
 
 // asJSON makes numbers of any type comparable without rounding them.
@@ -185,7 +186,7 @@ func asJSON(value any) string {
 	return string(text)
 }
 
-func (one *testCase) call(name string, with words) (found any, err error) {
-	err = one.client.Call(name, with, &found)
-	return found, err
+func (test *testCase) call(name string, args object) (result any, err error) {
+	err = test.client.Call(name, args, &result)
+	return result, err
 }

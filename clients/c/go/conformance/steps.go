@@ -17,162 +17,162 @@ import (
 	edgegateway "edgegatewayc"
 )
 
-// execute a step; most are one call.
-func (one *testCase) execute(name string, with words) (any, error) {
+// execute runs a step. Most steps are a single call.
+func (test *testCase) execute(name string, args object) (any, error) {
 	switch name {
 	case "get_in":
-		options := maps.Clone(one.options)
-		options["secret"] = with["secret"]
+		options := maps.Clone(test.options)
+		options["secret"] = args["secret"]
 		other, err := edgegateway.Open(options)
 		if err != nil {
 			return nil, err
 		}
 		defer other.Close()
-		return nil, other.Call("read", words{"key": "any"}, new(any))
+		return nil, other.Call("read", object{"key": "any"}, new(any))
 	case "client":
-		options := maps.Clone(one.options)
-		options["timeout_s"] = with["timeout_s"]
-		options["addresses"] = options["addresses"].([]string)[:int(with["gateways"].(float64))]
+		options := maps.Clone(test.options)
+		options["timeout_s"] = args["timeout_s"]
+		options["addresses"] = options["addresses"].([]string)[:int(args["gateways"].(float64))]
 		other, err := edgegateway.Open(options)
 		if err == nil {
-			one.client = other
+			test.client = other
 		}
 		return nil, err
 	case "fault":
-		fmt.Println(asJSON(words{"request": with}))
+		fmt.Println(asJSON(object{"request": args}))
 		return harness.ReadString('\n')
 	case "sleep":
-		time.Sleep(time.Duration(with["seconds"].(float64) * float64(time.Second)))
+		time.Sleep(time.Duration(args["seconds"].(float64) * float64(time.Second)))
 		return nil, nil
 	case "lease":
-		return one.call(name, words{"seconds": with["seconds"]})
+		return test.call(name, object{"seconds": args["seconds"]})
 	case "await_lost":
 		for ; ; time.Sleep(20 * time.Millisecond) {
-			var failed *edgegateway.Error
-			if _, err := one.call("check_lease", with); errors.As(err, &failed) {
-				return failed.Status == statuses["not_found"], nil
+			var callErr *edgegateway.Error
+			if _, err := test.call("check_lease", args); errors.As(err, &callErr) {
+				return callErr.Status == statuses["not_found"], nil
 			}
 		}
 	case "write_large":
-		return one.call("write", words{"key": with["key"], "value": strings.Repeat("x", int(with["size"].(float64)))})
+		return test.call("write", object{"key": args["key"], "value": strings.Repeat("x", int(args["size"].(float64)))})
 	case "list_all", "query_all":
 		var listing struct {
 			Entries  []any
 			Revision int64
 		}
-		err := one.client.Call(name, with, &listing)
-		return words{"count": len(listing.Entries), "revision": listing.Revision}, err
+		err := test.client.Call(name, args, &listing)
+		return object{"count": len(listing.Entries), "revision": listing.Revision}, err
 	case "watch_after":
-		return one.call("watch", words{"prefix": with["prefix"], "from_revision": with["listing"].(words)["revision"].(int64) + 1})
+		return test.call("watch", object{"prefix": args["prefix"], "from_revision": args["listing"].(object)["revision"].(int64) + 1})
 	case "count":
-		found, err := one.call("list", with)
-		all, _ := found.([]any)
+		result, err := test.call("list", args)
+		all, _ := result.([]any)
 		return float64(len(all)), err
 	case "write_each":
-		return one.writeEach(with["writes"].([]any)), nil
+		return test.writeEach(args["writes"].([]any)), nil
 	case "fill":
-		return nil, one.fill(with["prefix"].(string), int(with["count"].(float64)))
+		return nil, test.fill(args["prefix"].(string), int(args["count"].(float64)))
 	case "add":
-		return one.add(with["key"].(string), int(with["times"].(float64)))
+		return test.add(args["key"].(string), int(args["times"].(float64)))
 	case "next":
-		found := []any{}
-		for range int(with["count"].(float64)) {
-			change, err := one.call("next", words{"watch": with["watch"]})
+		result := []any{}
+		for range int(args["count"].(float64)) {
+			change, err := test.call("next", object{"watch": args["watch"]})
 			if err != nil {
 				return nil, err
 			}
-			fields := change.(words)
-			if entry, isThere := fields["entry"].(words); isThere {
+			fields := change.(object)
+			if entry, ok := fields["entry"].(object); ok {
 				fields["value"] = entry["value"]
 			}
-			found = append(found, fields)
+			result = append(result, fields)
 		}
-		return found, nil
+		return result, nil
 	case "upload", "download":
-		return one.copy(name, with)
+		return test.copy(name, args)
 	case "open_at":
-		found, err := one.call("read_at", with)
-		data, _ := found.(words)
+		result, err := test.call("read_at", args)
+		data, _ := result.(object)
 		return data["hex"], err
 	case "tags":
-		return one.call(name, words{"match": []any{with["match"]}})
+		return test.call(name, object{"match": []any{args["match"]}})
 	case "await_tag":
-		return one.awaitTag(with)
+		return test.awaitTag(args)
 	case "await_history":
-		return one.awaitHistory(with)
+		return test.awaitHistory(args)
 	}
-	return one.call(name, with)
+	return test.call(name, args)
 }
 
-// writeEach writes all at the same time: for each the error, or an empty text.
-func (one *testCase) writeEach(writes []any) any {
-	found := make([]any, len(writes))
-	var running sync.WaitGroup
-	for at, write := range writes {
-		running.Go(func() {
-			found[at] = ""
-			var failed *edgegateway.Error
-			if _, err := one.call("write", write.(words)); errors.As(err, &failed) {
+// writeEach runs the writes concurrently. It returns the error name of each, or an empty string on success.
+func (test *testCase) writeEach(writes []any) any {
+	result := make([]any, len(writes))
+	var group sync.WaitGroup
+	for index, write := range writes {
+		group.Go(func() {
+			result[index] = ""
+			var callErr *edgegateway.Error
+			if _, err := test.call("write", write.(object)); errors.As(err, &callErr) {
 				for name, status := range statuses {
-					if status == failed.Status {
-						found[at] = name
+					if status == callErr.Status {
+						result[index] = name
 					}
 				}
 			}
 		})
 	}
-	running.Wait()
-	return found
+	group.Wait()
+	return result
 }
 
-func (one *testCase) fill(prefix string, count int) error {
+func (test *testCase) fill(prefix string, count int) error {
 	for begin := 0; begin < count; begin += 100 {
 		writes := []any{}
 		for number := begin; number < min(count, begin+100); number++ {
-			writes = append(writes, words{"key": fmt.Sprintf("%s%06d", prefix, number), "value": "x"})
+			writes = append(writes, object{"key": fmt.Sprintf("%s%06d", prefix, number), "value": "x"})
 		}
-		if _, err := one.call("write_many", words{"writes": writes}); err != nil {
+		if _, err := test.call("write_many", object{"writes": writes}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add counts up by compare-and-set; the last number.
-func (one *testCase) add(key string, times int) (any, error) {
-	var failed *edgegateway.Error
+// add increments a counter by compare-and-set and returns its final value.
+func (test *testCase) add(key string, times int) (any, error) {
+	var callErr *edgegateway.Error
 	for done := 0; ; {
 		number, revision := 0, any(0)
-		before, err := one.call("read", words{"key": key})
+		before, err := test.call("read", object{"key": key})
 		if err == nil {
-			revision = before.(words)["revision"]
-			number, err = strconv.Atoi(before.(words)["value"].(string))
-		} else if errors.As(err, &failed) && failed.Status == statuses["not_found"] {
+			revision = before.(object)["revision"]
+			number, err = strconv.Atoi(before.(object)["value"].(string))
+		} else if errors.As(err, &callErr) && callErr.Status == statuses["not_found"] {
 			err = nil
 		}
 		if err != nil || done == times {
 			return float64(number), err
 		}
-		_, err = one.call("write", words{"key": key, "value": strconv.Itoa(number + 1), "if_revision": revision})
+		_, err = test.call("write", object{"key": key, "value": strconv.Itoa(number + 1), "if_revision": revision})
 		if err == nil {
 			done++
-		} else if !errors.As(err, &failed) || failed.Status != statuses["changed"] {
+		} else if !errors.As(err, &callErr) || callErr.Status != statuses["changed"] {
 			return nil, err
 		}
 	}
 }
 
 // copy uploads or downloads a file.
-func (one *testCase) copy(name string, with words) (any, error) {
+func (test *testCase) copy(name string, args object) (any, error) {
 	folder, err := os.MkdirTemp("", "conformance-")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(folder)
 	path := filepath.Join(folder, "file")
-	with = maps.Clone(with)
-	with["path"] = path
-	if content, isUpload := with["content"].(words); isUpload {
+	args = maps.Clone(args)
+	args["path"] = path
+	if content, isUpload := args["content"].(object); isUpload {
 		var data []byte
 		size := int(content["size"].(float64))
 		for number := uint32(content["begin"].(float64)); len(data) < size; number++ {
@@ -181,25 +181,25 @@ func (one *testCase) copy(name string, with words) (any, error) {
 		if err := os.WriteFile(path, data[:size], 0o600); err != nil {
 			return nil, err
 		}
-		delete(with, "content")
-		return one.call(name, with)
+		delete(args, "content")
+		return test.call(name, args)
 	}
-	if _, err := one.call(name, with); err != nil {
+	if _, err := test.call(name, args); err != nil {
 		return nil, err
 	}
 	data, err := os.ReadFile(path)
 	sum := sha256.Sum256(data)
-	return words{"size": float64(len(data)), "sha256": hex.EncodeToString(sum[:])}, err
+	return object{"size": float64(len(data)), "sha256": hex.EncodeToString(sum[:])}, err
 }
 
-// awaitTag gives the first reading with this value.
-func (one *testCase) awaitTag(with words) (any, error) {
-	subscription, err := one.call("subscribe", words{"match": []any{with["tag"]}})
+// awaitTag returns the first reading with the given value.
+func (test *testCase) awaitTag(args object) (any, error) {
+	subscription, err := test.call("subscribe", object{"match": []any{args["tag"]}})
 	for err == nil {
 		var update any
-		if update, err = one.call("next_update", words{"subscription": subscription}); err == nil {
-			for _, reading := range update.(words)["readings"].([]any) {
-				if reading.(words)["value"] == with["value"] {
+		if update, err = test.call("next_update", object{"subscription": subscription}); err == nil {
+			for _, reading := range update.(object)["readings"].([]any) {
+				if reading.(object)["value"] == args["value"] {
 					return reading, nil
 				}
 			}
@@ -208,21 +208,21 @@ func (one *testCase) awaitTag(with words) (any, error) {
 	return nil, err
 }
 
-// awaitHistory returns once there are as many good values.
-func (one *testCase) awaitHistory(with words) (any, error) {
+// awaitHistory waits until the history has the given number of good values.
+func (test *testCase) awaitHistory(args object) (any, error) {
 	for {
 		begin := time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)
-		readings, err := one.call("history", words{"tags": []any{with["tag"]}, "begin": begin})
+		readings, err := test.call("history", object{"tags": []any{args["tag"]}, "begin": begin})
 		if err != nil {
 			return nil, err
 		}
 		count := 0.0
 		for _, reading := range readings.([]any) {
-			if reading.(words)["quality"] == "good" {
+			if reading.(object)["quality"] == "good" {
 				count++
 			}
 		}
-		if count >= with["count"].(float64) {
+		if count >= args["count"].(float64) {
 			return true, nil
 		}
 		time.Sleep(200 * time.Millisecond)
