@@ -24,7 +24,7 @@ const (
 
 type GetTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As `gateway app add` printed them.
+	// The ID and secret that `gateway app add` printed.
 	Id            *string `protobuf:"bytes,1,opt,name=id,proto3,oneof" json:"id,omitempty"`
 	Secret        *string `protobuf:"bytes,2,opt,name=secret,proto3,oneof" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -77,9 +77,9 @@ func (x *GetTokenRequest) GetSecret() string {
 
 type GetTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Goes into the metadata of each call: `authorization: Bearer TOKEN`.
+	// Send this in the metadata of each call: `authorization: Bearer TOKEN`.
 	Token *string `protobuf:"bytes,1,opt,name=token,proto3,oneof" json:"token,omitempty"`
-	// At most 10 minutes.
+	// The token's lifetime, at most 10 minutes.
 	ExpiresIn     *durationpb.Duration `protobuf:"bytes,2,opt,name=expires_in,json=expiresIn,proto3,oneof" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -167,7 +167,7 @@ func (*GetKeysRequest) Descriptor() ([]byte, []int) {
 
 type GetKeysResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A JSON Web Key Set (RFC 7517), by which anybody can check a token.
+	// A JSON Web Key Set (RFC 7517) with the public keys for verifying tokens.
 	Jwks          *string `protobuf:"bytes,1,opt,name=jwks,proto3,oneof" json:"jwks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,7 +27,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// How an application gets in. The only service that answers without a token.
+// Authenticates applications. This is the only service that does not require a token.
 type ApplicationServiceClient interface {
 	GetToken(ctx context.Context, in *GetTokenRequest, opts ...grpc.CallOption) (*GetTokenResponse, error)
 	GetKeys(ctx context.Context, in *GetKeysRequest, opts ...grpc.CallOption) (*GetKeysResponse, error)
@@ -65,7 +65,7 @@ func (c *applicationServiceClient) GetKeys(ctx context.Context, in *GetKeysReque
 // All implementations must embed UnimplementedApplicationServiceServer
 // for forward compatibility.
 //
-// How an application gets in. The only service that answers without a token.
+// Authenticates applications. This is the only service that does not require a token.
 type ApplicationServiceServer interface {
 	GetToken(context.Context, *GetTokenRequest) (*GetTokenResponse, error)
 	GetKeys(context.Context, *GetKeysRequest) (*GetKeysResponse, error)

@@ -22,11 +22,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Where something lies in the store of a site. In MessagePack: extension type 1.
+// The location of an entry in a site's store. In MessagePack: extension type 1.
 type StorageAddress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   *string                `protobuf:"bytes,1,opt,name=key,proto3,oneof" json:"key,omitempty"`
-	// Of the last change. In a request: exactly this one; unset: the newest.
+	// The revision of the last change. In a request, it selects exactly this revision; unset selects the newest.
 	Revision      *int64 `protobuf:"varint,2,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -76,10 +76,10 @@ func (x *StorageAddress) GetRevision() int64 {
 	return 0
 }
 
-// Which content an object has. In MessagePack: extension type 2.
+// Identifies the content of an object. In MessagePack: extension type 2.
 type ObjectIdentity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// SHA-256 of the whole content, 32 bytes.
+	// SHA-256 of the entire content, 32 bytes.
 	Sha256        []byte `protobuf:"bytes,1,opt,name=sha256,proto3,oneof" json:"sha256,omitempty"`
 	Size          *int64 `protobuf:"varint,2,opt,name=size,proto3,oneof" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -130,7 +130,7 @@ func (x *ObjectIdentity) GetSize() int64 {
 	return 0
 }
 
-// What a label says.
+// The value of a label.
 type LabelValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -261,22 +261,22 @@ func (*LabelValue_Truth) isLabelValue_Kind() {}
 
 func (*LabelValue_Time) isLabelValue_Kind() {}
 
-// One key with what it holds: a value of up to 256 KiB, or an object, which is read as a stream.
+// A key and its content: a value of up to 256 KiB, or an object, which is read as a stream.
 type Entry struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Address *StorageAddress        `protobuf:"bytes,1,opt,name=address,proto3,oneof" json:"address,omitempty"`
-	// Unset for an object, and where only keys were asked for.
+	// Unset for an object, and if only keys were requested.
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
 	// Set for an object.
 	Object *ObjectIdentity `protobuf:"bytes,3,opt,name=object,proto3,oneof" json:"object,omitempty"`
-	// Such as image/png.
+	// A media type, such as image/png.
 	ContentType *string                `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
 	Labels      map[string]*LabelValue `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Revision at which the key came into being.
+	// The revision at which the key was created.
 	CreatedRevision *int64 `protobuf:"varint,6,opt,name=created_revision,json=createdRevision,proto3,oneof" json:"created_revision,omitempty"`
-	// By the clock of the member that wrote it; unset for what was written without this interface.
+	// The time on the clock of the member that wrote the entry. Unset if it was not written through this API.
 	WrittenAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=written_at,json=writtenAt,proto3,oneof" json:"written_at,omitempty"`
-	// The key goes when this lease ends.
+	// The key is deleted when this lease ends.
 	Lease         *int64 `protobuf:"varint,8,opt,name=lease,proto3,oneof" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -368,14 +368,14 @@ func (x *Entry) GetLease() int64 {
 	return 0
 }
 
-// By which a repeated write is told from a new one. Every member remembers it.
+// Distinguishes a retried write from a new one. Every member remembers it.
 type WriteIdentity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// From OpenSession.
+	// The session that OpenSession returned.
 	Session *string `protobuf:"bytes,1,opt,name=session,proto3,oneof" json:"session,omitempty"`
 	// Counts up from 1 within the session.
 	Serial *int64 `protobuf:"varint,2,opt,name=serial,proto3,oneof" json:"serial,omitempty"`
-	// All answers up to this serial have arrived: they need not be remembered.
+	// The client has received all responses up to this serial, so members no longer need to remember them.
 	Settled       *int64 `protobuf:"varint,3,opt,name=settled,proto3,oneof" json:"settled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

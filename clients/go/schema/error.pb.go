@@ -22,25 +22,25 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Why a call failed, beyond its gRPC code.
+// Why a call failed, in more detail than its gRPC code.
 type Reason int32
 
 const (
 	Reason_REASON_UNSPECIFIED Reason = 0
-	// A field has a value that cannot be: see Fault.
+	// A field has an invalid value: see Fault.
 	Reason_REASON_INVALID   Reason = 1
 	Reason_REASON_NOT_FOUND Reason = 2
-	// Somebody else changed the key since the revision that was named.
+	// Another client has changed the key since the given revision.
 	Reason_REASON_CHANGED Reason = 3
-	// The application has no right to do this.
+	// The application is not permitted to do this.
 	Reason_REASON_DENIED Reason = 4
-	// A quota, a rate or the disk.
+	// A quota or rate limit was exceeded, or the disk is full.
 	Reason_REASON_FULL Reason = 5
-	// Nothing happened. Another member may answer.
+	// The request had no effect. Another member may be able to handle it.
 	Reason_REASON_UNAVAILABLE Reason = 6
-	// It may have happened. Repeat it with the same WriteIdentity.
+	// The request may have been applied. Retry it with the same WriteIdentity.
 	Reason_REASON_UNKNOWN Reason = 7
-	// The revisions asked for are no longer kept: read anew, and watch from there.
+	// The requested revisions are no longer retained. Read the keys again and watch from the new revision.
 	Reason_REASON_COMPACTED Reason = 8
 )
 
@@ -97,15 +97,15 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_edgegateway_v1_error_proto_rawDescGZIP(), []int{0}
 }
 
-// A detail of the status of a failed call.
+// An error detail in the status of a failed call.
 type Fault struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason *Reason                `protobuf:"varint,1,opt,name=reason,proto3,enum=edgegateway.v1.Reason,oneof" json:"reason,omitempty"`
-	// Such as "entries[3].address.key".
+	// The path of the offending field, such as "entries[3].address.key".
 	Field    *string `protobuf:"bytes,2,opt,name=field,proto3,oneof" json:"field,omitempty"`
 	Found    *string `protobuf:"bytes,3,opt,name=found,proto3,oneof" json:"found,omitempty"`
 	Expected *string `protobuf:"bytes,4,opt,name=expected,proto3,oneof" json:"expected,omitempty"`
-	// With REASON_COMPACTED: the oldest revision that is kept.
+	// With REASON_COMPACTED: the oldest revision that is retained.
 	OldestRevision *int64 `protobuf:"varint,5,opt,name=oldest_revision,json=oldestRevision,proto3,oneof" json:"oldest_revision,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -176,7 +176,7 @@ func (x *Fault) GetOldestRevision() int64 {
 	return 0
 }
 
-// What the trailer grpc-status-details-bin holds: the same bytes as google.rpc.Status.
+// The content of the trailer grpc-status-details-bin. Its encoding is the same as that of google.rpc.Status.
 type ErrorStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          *int32                 `protobuf:"varint,1,opt,name=code,proto3,oneof" json:"code,omitempty"`

@@ -25,11 +25,11 @@ const (
 
 type TagDescription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// DEVICE/TAG.
+	// The name, as DEVICE/TAG.
 	Tag         *string `protobuf:"bytes,1,opt,name=tag,proto3,oneof" json:"tag,omitempty"`
 	Unit        *string `protobuf:"bytes,2,opt,name=unit,proto3,oneof" json:"unit,omitempty"`
 	Description *string `protobuf:"bytes,3,opt,name=description,proto3,oneof" json:"description,omitempty"`
-	// As in the device map, such as float32.
+	// The data type from the device map, such as float32.
 	Type          *string `protobuf:"bytes,4,opt,name=type,proto3,oneof" json:"type,omitempty"`
 	IsWritable    *bool   `protobuf:"varint,5,opt,name=is_writable,json=isWritable,proto3,oneof" json:"is_writable,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -103,7 +103,7 @@ func (x *TagDescription) GetIsWritable() bool {
 
 type ListTagsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as "press/*"; `*` stands for anything. Unset: all that the application may see.
+	// Patterns such as "press/*", where `*` matches anything. Unset: all tags that the application may see.
 	Match         []string `protobuf:"bytes,1,rep,name=match,proto3" json:"match,omitempty"`
 	PageSize      *int32   `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3,oneof" json:"page_size,omitempty"`
 	PageToken     *string  `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3,oneof" json:"page_token,omitempty"`
@@ -380,11 +380,11 @@ func (*ProcessValue_Json) isProcessValue_Kind() {}
 type TagReading struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tag   *string                `protobuf:"bytes,1,opt,name=tag,proto3,oneof" json:"tag,omitempty"`
-	// Unset where there is none.
+	// Unset if there is no value.
 	Value *ProcessValue `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
-	// As everywhere in the gateway: "good", "uncertain/stale", "bad/comm-lost" …
+	// The gateway's usual quality string: "good", "uncertain/stale", "bad/comm-lost" …
 	Quality *string `protobuf:"bytes,3,opt,name=quality,proto3,oneof" json:"quality,omitempty"`
-	// Of the value: the device's own time where it has one.
+	// The timestamp of the value: the device's own, if it provides one.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -585,7 +585,7 @@ func (x *SubscribeTagsRequest) GetMatch() []string {
 type SubscribeTagsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Readings []*TagReading          `protobuf:"bytes,1,rep,name=readings,proto3" json:"readings,omitempty"`
-	// Whether the gateway's values arrive here. If not, none of those told before is live.
+	// Whether the gateway's values are arriving at this service. If not, none of the values sent earlier is live.
 	IsLive        *bool `protobuf:"varint,2,opt,name=is_live,json=isLive,proto3,oneof" json:"is_live,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -640,7 +640,7 @@ type ReadHistoryRequest struct {
 	Tags  []string               `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"`
 	From  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=from,proto3,oneof" json:"from,omitempty"`
 	To    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=to,proto3,oneof" json:"to,omitempty"`
-	// A value for each such span instead of all of them.
+	// If set, one value is returned per interval of this length, instead of all values.
 	Every *durationpb.Duration `protobuf:"bytes,4,opt,name=every,proto3,oneof" json:"every,omitempty"`
 	// With `every`: mean, min, max, first, last, count … as in `gateway history`.
 	Aggregate     *string `protobuf:"bytes,5,opt,name=aggregate,proto3,oneof" json:"aggregate,omitempty"`
@@ -761,9 +761,9 @@ type CommandRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tag   *string                `protobuf:"bytes,1,opt,name=tag,proto3,oneof" json:"tag,omitempty"`
 	Value *ProcessValue          `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
-	// Not carried out later than this. Unset: 10 s.
+	// The command is not executed after this time has elapsed. Unset: 10 s.
 	Within *durationpb.Duration `protobuf:"bytes,3,opt,name=within,proto3,oneof" json:"within,omitempty"`
-	// Chosen by the client. A repeated one is not carried out again.
+	// Chosen by the client. A command that repeats an ID is not executed again.
 	Id            *string `protobuf:"bytes,4,opt,name=id,proto3,oneof" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -30,14 +30,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Tags of the gateway that is asked: values, history, commands.
+// Access to the tags of the gateway that handles the request: values, history and commands.
 type GatewayServiceClient interface {
 	ListTags(ctx context.Context, in *ListTagsRequest, opts ...grpc.CallOption) (*ListTagsResponse, error)
 	ReadTags(ctx context.Context, in *ReadTagsRequest, opts ...grpc.CallOption) (*ReadTagsResponse, error)
-	// All values first, then what changes, once a second at most.
+	// Sends all current values first, then the changes, at most once a second.
 	SubscribeTags(ctx context.Context, in *SubscribeTagsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SubscribeTagsResponse], error)
 	ReadHistory(ctx context.Context, in *ReadHistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadHistoryResponse], error)
-	// Judged, carried out and written down like every command; ends with what became of it.
+	// Validates, executes and logs the command like any other, and returns its outcome.
 	Command(ctx context.Context, in *CommandRequest, opts ...grpc.CallOption) (*CommandResponse, error)
 }
 
@@ -121,14 +121,14 @@ func (c *gatewayServiceClient) Command(ctx context.Context, in *CommandRequest, 
 // All implementations must embed UnimplementedGatewayServiceServer
 // for forward compatibility.
 //
-// Tags of the gateway that is asked: values, history, commands.
+// Access to the tags of the gateway that handles the request: values, history and commands.
 type GatewayServiceServer interface {
 	ListTags(context.Context, *ListTagsRequest) (*ListTagsResponse, error)
 	ReadTags(context.Context, *ReadTagsRequest) (*ReadTagsResponse, error)
-	// All values first, then what changes, once a second at most.
+	// Sends all current values first, then the changes, at most once a second.
 	SubscribeTags(*SubscribeTagsRequest, grpc.ServerStreamingServer[SubscribeTagsResponse]) error
 	ReadHistory(*ReadHistoryRequest, grpc.ServerStreamingServer[ReadHistoryResponse]) error
-	// Judged, carried out and written down like every command; ends with what became of it.
+	// Validates, executes and logs the command like any other, and returns its outcome.
 	Command(context.Context, *CommandRequest) (*CommandResponse, error)
 	mustEmbedUnimplementedGatewayServiceServer()
 }

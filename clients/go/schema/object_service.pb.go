@@ -118,7 +118,7 @@ type ChunkReceipt struct {
 	// SHA-256 of the chunk.
 	Sha256 []byte `protobuf:"bytes,1,opt,name=sha256,proto3,oneof" json:"sha256,omitempty"`
 	Size   *int32 `protobuf:"varint,2,opt,name=size,proto3,oneof" json:"size,omitempty"`
-	// Until then members keep the chunk for an object to come.
+	// Members keep the uncommitted chunk until this time.
 	KeptUntil     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=kept_until,json=keptUntil,proto3,oneof" json:"kept_until,omitempty"`
 	Signature     []byte                 `protobuf:"bytes,4,opt,name=signature,proto3,oneof" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -188,15 +188,15 @@ type CommitRequest struct {
 	Key   *string                `protobuf:"bytes,1,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	// In the order of the content.
 	Chunks []*ChunkReceipt `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"`
-	// Of the whole content; checked by the server.
+	// SHA-256 of the entire content; the server verifies it.
 	Sha256      []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3,oneof" json:"sha256,omitempty"`
 	ContentType *string                `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
 	Labels      map[string]*LabelValue `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Written only if the key has this revision; 0: only if it is not there.
+	// Write only if the key has this revision; 0: only if the key does not exist.
 	IfRevision *int64 `protobuf:"varint,6,opt,name=if_revision,json=ifRevision,proto3,oneof" json:"if_revision,omitempty"`
-	// Deleted after this time.
+	// The object is deleted after this time.
 	KeepFor *durationpb.Duration `protobuf:"bytes,7,opt,name=keep_for,json=keepFor,proto3,oneof" json:"keep_for,omitempty"`
-	// Nobody can delete or replace it before.
+	// The object cannot be deleted or replaced for this long.
 	LockFor       *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_for,json=lockFor,proto3,oneof" json:"lock_for,omitempty"`
 	Identity      *WriteIdentity       `protobuf:"bytes,9,opt,name=identity,proto3,oneof" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -342,7 +342,7 @@ func (x *CommitResponse) GetEntry() *Entry {
 
 type DownloadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With a revision: this version.
+	// If it includes a revision, that version is downloaded.
 	Address *StorageAddress `protobuf:"bytes,1,opt,name=address,proto3,oneof" json:"address,omitempty"`
 	Offset  *int64          `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	// Unset: to the end.

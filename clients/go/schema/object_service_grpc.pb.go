@@ -29,18 +29,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+// Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
 //
-// A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
-// member, it goes on with the receipts it has.
+// A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+// another member, it resumes with the receipts it already has.
 type ObjectServiceClient interface {
-	// One answer for each chunk, in order, once it is on the disks of as many members as the configuration says.
+	// Responds to each chunk, in order, once it is on disk on the configured number of members.
 	PutChunks(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PutChunksRequest, PutChunksResponse], error)
-	// The object is there as a whole once this returns.
+	// Creates the object from its chunks. The complete object is available once this returns.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// The entry first, then the content in order.
+	// Sends the entry first, then the content in order.
 	Download(ctx context.Context, in *DownloadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DownloadResponse], error)
-	// Newest first.
+	// Returns the versions of an object, newest first.
 	ListVersions(ctx context.Context, in *ListVersionsRequest, opts ...grpc.CallOption) (*ListVersionsResponse, error)
 }
 
@@ -108,18 +108,18 @@ func (c *objectServiceClient) ListVersions(ctx context.Context, in *ListVersions
 // All implementations must embed UnimplementedObjectServiceServer
 // for forward compatibility.
 //
-// Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+// Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
 //
-// A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
-// member, it goes on with the receipts it has.
+// A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+// another member, it resumes with the receipts it already has.
 type ObjectServiceServer interface {
-	// One answer for each chunk, in order, once it is on the disks of as many members as the configuration says.
+	// Responds to each chunk, in order, once it is on disk on the configured number of members.
 	PutChunks(grpc.BidiStreamingServer[PutChunksRequest, PutChunksResponse]) error
-	// The object is there as a whole once this returns.
+	// Creates the object from its chunks. The complete object is available once this returns.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
-	// The entry first, then the content in order.
+	// Sends the entry first, then the content in order.
 	Download(*DownloadRequest, grpc.ServerStreamingServer[DownloadResponse]) error
-	// Newest first.
+	// Returns the versions of an object, newest first.
 	ListVersions(context.Context, *ListVersionsRequest) (*ListVersionsResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }

@@ -22,14 +22,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// How new an answer must be.
+// How up to date a response must be.
 type Freshness int32
 
 const (
 	Freshness_FRESHNESS_UNSPECIFIED Freshness = 0
-	// Everything that was confirmed before the call is in the answer. The default.
+	// The response includes every write that was acknowledged before the call. This is the default.
 	Freshness_FRESHNESS_NEWEST Freshness = 1
-	// From the copy of the member that is asked: as a rule less than 2 s old, and there without a majority too.
+	// Read from the responding member's local copy, which is normally less than 2 s old. Also works without a majority.
 	Freshness_FRESHNESS_MAY_BE_OLD Freshness = 2
 )
 
@@ -83,9 +83,9 @@ const (
 	Comparison_COMPARISON_LESS_OR_EQUAL    Comparison = 3
 	Comparison_COMPARISON_GREATER          Comparison = 4
 	Comparison_COMPARISON_GREATER_OR_EQUAL Comparison = 5
-	// Text that begins so.
+	// The label is a string that starts with the value.
 	Comparison_COMPARISON_PREFIX Comparison = 6
-	// The label is there, whatever it says.
+	// The label is present, with any value.
 	Comparison_COMPARISON_EXISTS Comparison = 7
 )
 
@@ -140,7 +140,7 @@ func (Comparison) EnumDescriptor() ([]byte, []int) {
 	return file_edgegateway_v1_storage_service_proto_rawDescGZIP(), []int{1}
 }
 
-// Which keys: those that begin so, or from `first` up to and without `end`.
+// A range of keys: those with a prefix, or those from `first` (inclusive) to `end` (exclusive).
 type KeyRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Range:
@@ -331,7 +331,7 @@ func (x *ReadRequest) GetFreshness() Freshness {
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Entry *Entry                 `protobuf:"bytes,1,opt,name=entry,proto3,oneof" json:"entry,omitempty"`
-	// Of the store, when this was true.
+	// The revision of the store at the time of the read.
 	Revision      *int64 `protobuf:"varint,2,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -435,7 +435,7 @@ func (x *ReadManyRequest) GetFreshness() Freshness {
 
 type ReadManyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the keys. One that is not there has only its key.
+	// In the order of the keys. The entry for a missing key contains only the key.
 	Entries       []*Entry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	Revision      *int64   `protobuf:"varint,2,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -492,7 +492,7 @@ type Write struct {
 	Value       []byte                 `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
 	ContentType *string                `protobuf:"bytes,3,opt,name=content_type,json=contentType,proto3,oneof" json:"content_type,omitempty"`
 	Labels      map[string]*LabelValue `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Written only if the key has this revision; 0: only if it is not there.
+	// Write only if the key has this revision; 0: only if the key does not exist.
 	IfRevision    *int64 `protobuf:"varint,5,opt,name=if_revision,json=ifRevision,proto3,oneof" json:"if_revision,omitempty"`
 	Lease         *int64 `protobuf:"varint,6,opt,name=lease,proto3,oneof" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -765,7 +765,7 @@ func (x *WriteManyResponse) GetRevision() int64 {
 
 type WriteEachRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Each needs its identity.
+	// Each write needs its own identity.
 	Writes        []*WriteRequest `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -938,7 +938,7 @@ func (*WriteResult_Error) isWriteResult_Result() {}
 type DeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   *string                `protobuf:"bytes,1,opt,name=key,proto3,oneof" json:"key,omitempty"`
-	// Deleted only if the key has this revision.
+	// Delete only if the key has this revision.
 	IfRevision    *int64         `protobuf:"varint,2,opt,name=if_revision,json=ifRevision,proto3,oneof" json:"if_revision,omitempty"`
 	Identity      *WriteIdentity `protobuf:"bytes,3,opt,name=identity,proto3,oneof" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1103,7 +1103,7 @@ func (x *DeleteManyRequest) GetIdentity() *WriteIdentity {
 type DeleteManyResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision *int64                 `protobuf:"varint,1,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
-	// How many were there.
+	// The number of keys that existed.
 	Count         *int64 `protobuf:"varint,2,opt,name=count,proto3,oneof" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1156,7 +1156,7 @@ func (x *DeleteManyResponse) GetCount() int64 {
 type ListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Range *KeyRange              `protobuf:"bytes,1,opt,name=range,proto3,oneof" json:"range,omitempty"`
-	// At most so many; the server may give fewer. Unset: 100.
+	// The maximum number of entries; the server may return fewer. Unset: 100.
 	PageSize      *int32     `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3,oneof" json:"page_size,omitempty"`
 	PageToken     *string    `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3,oneof" json:"page_token,omitempty"`
 	KeysOnly      *bool      `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3,oneof" json:"keys_only,omitempty"`
@@ -1566,13 +1566,13 @@ func (x *SortKey) GetDescending() bool {
 type QueryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Range *KeyRange              `protobuf:"bytes,1,opt,name=range,proto3,oneof" json:"range,omitempty"`
-	// Unset: all.
+	// Unset: all entries match.
 	Filter *Filter `protobuf:"bytes,2,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
-	// Unset: by key.
+	// Unset: sort by key.
 	Sort      []*SortKey `protobuf:"bytes,3,rep,name=sort,proto3" json:"sort,omitempty"`
 	PageSize  *int32     `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3,oneof" json:"page_size,omitempty"`
 	PageToken *string    `protobuf:"bytes,5,opt,name=page_token,json=pageToken,proto3,oneof" json:"page_token,omitempty"`
-	// Answer only once the index has reached this revision, such as that of a write of one's own.
+	// Respond only once the index has reached this revision, such as that of the client's own write.
 	MinRevision   *int64 `protobuf:"varint,6,opt,name=min_revision,json=minRevision,proto3,oneof" json:"min_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1654,7 +1654,7 @@ type QueryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entries       []*Entry               `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	NextPageToken *string                `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
-	// Up to which the index knows the store.
+	// The revision of the store that the index has reached.
 	Revision      *int64 `protobuf:"varint,3,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1714,7 +1714,7 @@ func (x *QueryResponse) GetRevision() int64 {
 type WatchRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Ranges []*KeyRange            `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	// The first revision to tell. Unset: what changes from the call on.
+	// The first revision to report. Unset: changes from the time of the call.
 	FromRevision  *int64 `protobuf:"varint,2,opt,name=from_revision,json=fromRevision,proto3,oneof" json:"from_revision,omitempty"`
 	KeysOnly      *bool  `protobuf:"varint,3,opt,name=keys_only,json=keysOnly,proto3,oneof" json:"keys_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1774,10 +1774,11 @@ func (x *WatchRequest) GetKeysOnly() bool {
 
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All changes up to here were told.
+	// All changes up to this revision have been sent.
 	Revision *int64    `protobuf:"varint,1,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	Changes  []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Some changes of one later revision, which has many: the others follow, and the last message has its number.
+	// This message holds part of the changes of one large, later revision. The rest follow, and the last message carries
+	// that revision's number.
 	IsPart        *bool `protobuf:"varint,3,opt,name=is_part,json=isPart,proto3,oneof" json:"is_part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1836,7 +1837,7 @@ func (x *WatchResponse) GetIsPart() bool {
 
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its address alone where the key was deleted.
+	// Contains only the address if the key was deleted.
 	Entry         *Entry `protobuf:"bytes,1,opt,name=entry,proto3,oneof" json:"entry,omitempty"`
 	IsDeleted     *bool  `protobuf:"varint,2,opt,name=is_deleted,json=isDeleted,proto3,oneof" json:"is_deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1966,7 +1967,7 @@ type isCondition_Expected interface {
 }
 
 type Condition_Revision struct {
-	// 0: the key is not there.
+	// 0: the key does not exist.
 	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3,oneof"`
 }
 
@@ -2403,7 +2404,7 @@ func (x *RenewLeasesRequest) GetLeases() []int64 {
 
 type RenewLeasesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Those that are gone.
+	// The leases that no longer exist.
 	Ended         []int64 `protobuf:"varint,1,rep,packed,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

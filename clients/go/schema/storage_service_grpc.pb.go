@@ -40,30 +40,31 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+// A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+// members.
 type StorageServiceClient interface {
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 	ReadMany(ctx context.Context, in *ReadManyRequest, opts ...grpc.CallOption) (*ReadManyResponse, error)
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// All or none, at one revision.
+	// Writes the keys atomically, at one revision.
 	WriteMany(ctx context.Context, in *WriteManyRequest, opts ...grpc.CallOption) (*WriteManyResponse, error)
-	// Up to 100 writes that have nothing to do with each other: each is done or refused as by a Write of its own.
+	// Executes up to 100 independent writes. Each succeeds or is rejected like a separate Write.
 	WriteEach(ctx context.Context, in *WriteEachRequest, opts ...grpc.CallOption) (*WriteEachResponse, error)
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
-	// All or none, at one revision.
+	// Deletes the keys atomically, at one revision.
 	DeleteMany(ctx context.Context, in *DeleteManyRequest, opts ...grpc.CallOption) (*DeleteManyResponse, error)
-	// Keys in order, in pages.
+	// Lists keys in order, in pages.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
-	// Entries by their labels, in pages.
+	// Finds entries by their labels, in pages.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (*QueryResponse, error)
-	// What changes, in order, each revision once and whole. Something arrives every 2 s.
+	// Streams changes in order, each revision complete and exactly once. Sends a message at least every 2 s.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
-	// Conditions, and what is done if all of them hold, or else.
+	// Executes `then` if all conditions hold, or else `otherwise`.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
 	GrantLease(ctx context.Context, in *GrantLeaseRequest, opts ...grpc.CallOption) (*GrantLeaseResponse, error)
 	RenewLeases(ctx context.Context, in *RenewLeasesRequest, opts ...grpc.CallOption) (*RenewLeasesResponse, error)
-	// Deletes their keys too.
+	// Revokes leases and deletes their keys.
 	RevokeLeases(ctx context.Context, in *RevokeLeasesRequest, opts ...grpc.CallOption) (*RevokeLeasesResponse, error)
 }
 
@@ -238,30 +239,31 @@ func (c *storageServiceClient) RevokeLeases(ctx context.Context, in *RevokeLease
 // All implementations must embed UnimplementedStorageServiceServer
 // for forward compatibility.
 //
-// The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+// A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+// members.
 type StorageServiceServer interface {
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	ReadMany(context.Context, *ReadManyRequest) (*ReadManyResponse, error)
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
-	// All or none, at one revision.
+	// Writes the keys atomically, at one revision.
 	WriteMany(context.Context, *WriteManyRequest) (*WriteManyResponse, error)
-	// Up to 100 writes that have nothing to do with each other: each is done or refused as by a Write of its own.
+	// Executes up to 100 independent writes. Each succeeds or is rejected like a separate Write.
 	WriteEach(context.Context, *WriteEachRequest) (*WriteEachResponse, error)
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
-	// All or none, at one revision.
+	// Deletes the keys atomically, at one revision.
 	DeleteMany(context.Context, *DeleteManyRequest) (*DeleteManyResponse, error)
-	// Keys in order, in pages.
+	// Lists keys in order, in pages.
 	List(context.Context, *ListRequest) (*ListResponse, error)
-	// Entries by their labels, in pages.
+	// Finds entries by their labels, in pages.
 	Query(context.Context, *QueryRequest) (*QueryResponse, error)
-	// What changes, in order, each revision once and whole. Something arrives every 2 s.
+	// Streams changes in order, each revision complete and exactly once. Sends a message at least every 2 s.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
-	// Conditions, and what is done if all of them hold, or else.
+	// Executes `then` if all conditions hold, or else `otherwise`.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
 	GrantLease(context.Context, *GrantLeaseRequest) (*GrantLeaseResponse, error)
 	RenewLeases(context.Context, *RenewLeasesRequest) (*RenewLeasesResponse, error)
-	// Deletes their keys too.
+	// Revokes leases and deletes their keys.
 	RevokeLeases(context.Context, *RevokeLeasesRequest) (*RevokeLeasesResponse, error)
 	mustEmbedUnimplementedStorageServiceServer()
 }

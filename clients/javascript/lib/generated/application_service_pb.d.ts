@@ -16,7 +16,7 @@ export declare const file_edgegateway_v1_application_service: GenFile;
  */
 export declare type GetTokenRequest = Message<"edgegateway.v1.GetTokenRequest"> & {
   /**
-   * As `gateway app add` printed them.
+   * The ID and secret that `gateway app add` printed.
    *
    * @generated from field: optional string id = 1;
    */
@@ -39,14 +39,14 @@ export declare const GetTokenRequestSchema: GenMessage<GetTokenRequest>;
  */
 export declare type GetTokenResponse = Message<"edgegateway.v1.GetTokenResponse"> & {
   /**
-   * Goes into the metadata of each call: `authorization: Bearer TOKEN`.
+   * Send this in the metadata of each call: `authorization: Bearer TOKEN`.
    *
    * @generated from field: optional string token = 1;
    */
   token?: string | undefined;
 
   /**
-   * At most 10 minutes.
+   * The token's lifetime, at most 10 minutes.
    *
    * @generated from field: optional google.protobuf.Duration expires_in = 2;
    */
@@ -76,7 +76,7 @@ export declare const GetKeysRequestSchema: GenMessage<GetKeysRequest>;
  */
 export declare type GetKeysResponse = Message<"edgegateway.v1.GetKeysResponse"> & {
   /**
-   * A JSON Web Key Set (RFC 7517), by which anybody can check a token.
+   * A JSON Web Key Set (RFC 7517) with the public keys for verifying tokens.
    *
    * @generated from field: optional string jwks = 1;
    */
@@ -90,7 +90,7 @@ export declare type GetKeysResponse = Message<"edgegateway.v1.GetKeysResponse"> 
 export declare const GetKeysResponseSchema: GenMessage<GetKeysResponse>;
 
 /**
- * How an application gets in. The only service that answers without a token.
+ * Authenticates applications. This is the only service that does not require a token.
  *
  * @generated from service edgegateway.v1.ApplicationService
  */

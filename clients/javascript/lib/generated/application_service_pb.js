@@ -40,7 +40,7 @@ export const GetKeysResponseSchema = /*@__PURE__*/
   messageDesc(file_edgegateway_v1_application_service, 3);
 
 /**
- * How an application gets in. The only service that answers without a token.
+ * Authenticates applications. This is the only service that does not require a token.
  *
  * @generated from service edgegateway.v1.ApplicationService
  */

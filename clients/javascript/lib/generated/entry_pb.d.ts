@@ -12,7 +12,7 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 export declare const file_edgegateway_v1_entry: GenFile;
 
 /**
- * Where something lies in the store of a site. In MessagePack: extension type 1.
+ * The location of an entry in a site's store. In MessagePack: extension type 1.
  *
  * @generated from message edgegateway.v1.StorageAddress
  */
@@ -23,7 +23,7 @@ export declare type StorageAddress = Message<"edgegateway.v1.StorageAddress"> & 
   key?: string | undefined;
 
   /**
-   * Of the last change. In a request: exactly this one; unset: the newest.
+   * The revision of the last change. In a request, it selects exactly this revision; unset selects the newest.
    *
    * @generated from field: optional int64 revision = 2;
    */
@@ -37,13 +37,13 @@ export declare type StorageAddress = Message<"edgegateway.v1.StorageAddress"> & 
 export declare const StorageAddressSchema: GenMessage<StorageAddress>;
 
 /**
- * Which content an object has. In MessagePack: extension type 2.
+ * Identifies the content of an object. In MessagePack: extension type 2.
  *
  * @generated from message edgegateway.v1.ObjectIdentity
  */
 export declare type ObjectIdentity = Message<"edgegateway.v1.ObjectIdentity"> & {
   /**
-   * SHA-256 of the whole content, 32 bytes.
+   * SHA-256 of the entire content, 32 bytes.
    *
    * @generated from field: optional bytes sha256 = 1;
    */
@@ -62,7 +62,7 @@ export declare type ObjectIdentity = Message<"edgegateway.v1.ObjectIdentity"> & 
 export declare const ObjectIdentitySchema: GenMessage<ObjectIdentity>;
 
 /**
- * What a label says.
+ * The value of a label.
  *
  * @generated from message edgegateway.v1.LabelValue
  */
@@ -110,7 +110,7 @@ export declare type LabelValue = Message<"edgegateway.v1.LabelValue"> & {
 export declare const LabelValueSchema: GenMessage<LabelValue>;
 
 /**
- * One key with what it holds: a value of up to 256 KiB, or an object, which is read as a stream.
+ * A key and its content: a value of up to 256 KiB, or an object, which is read as a stream.
  *
  * @generated from message edgegateway.v1.Entry
  */
@@ -121,7 +121,7 @@ export declare type Entry = Message<"edgegateway.v1.Entry"> & {
   address?: StorageAddress | undefined;
 
   /**
-   * Unset for an object, and where only keys were asked for.
+   * Unset for an object, and if only keys were requested.
    *
    * @generated from field: optional bytes value = 2;
    */
@@ -135,7 +135,7 @@ export declare type Entry = Message<"edgegateway.v1.Entry"> & {
   object?: ObjectIdentity | undefined;
 
   /**
-   * Such as image/png.
+   * A media type, such as image/png.
    *
    * @generated from field: optional string content_type = 4;
    */
@@ -147,21 +147,21 @@ export declare type Entry = Message<"edgegateway.v1.Entry"> & {
   labels: { [key: string]: LabelValue };
 
   /**
-   * Revision at which the key came into being.
+   * The revision at which the key was created.
    *
    * @generated from field: optional int64 created_revision = 6;
    */
   createdRevision?: bigint | undefined;
 
   /**
-   * By the clock of the member that wrote it; unset for what was written without this interface.
+   * The time on the clock of the member that wrote the entry. Unset if it was not written through this API.
    *
    * @generated from field: optional google.protobuf.Timestamp written_at = 7;
    */
   writtenAt?: Timestamp | undefined;
 
   /**
-   * The key goes when this lease ends.
+   * The key is deleted when this lease ends.
    *
    * @generated from field: optional int64 lease = 8;
    */
@@ -175,13 +175,13 @@ export declare type Entry = Message<"edgegateway.v1.Entry"> & {
 export declare const EntrySchema: GenMessage<Entry>;
 
 /**
- * By which a repeated write is told from a new one. Every member remembers it.
+ * Distinguishes a retried write from a new one. Every member remembers it.
  *
  * @generated from message edgegateway.v1.WriteIdentity
  */
 export declare type WriteIdentity = Message<"edgegateway.v1.WriteIdentity"> & {
   /**
-   * From OpenSession.
+   * The session that OpenSession returned.
    *
    * @generated from field: optional string session = 1;
    */
@@ -195,7 +195,7 @@ export declare type WriteIdentity = Message<"edgegateway.v1.WriteIdentity"> & {
   serial?: bigint | undefined;
 
   /**
-   * All answers up to this serial have arrived: they need not be remembered.
+   * The client has received all responses up to this serial, so members no longer need to remember them.
    *
    * @generated from field: optional int64 settled = 3;
    */

@@ -12,7 +12,7 @@ import type { Any } from "@bufbuild/protobuf/wkt";
 export declare const file_edgegateway_v1_error: GenFile;
 
 /**
- * A detail of the status of a failed call.
+ * An error detail in the status of a failed call.
  *
  * @generated from message edgegateway.v1.Fault
  */
@@ -23,7 +23,7 @@ export declare type Fault = Message<"edgegateway.v1.Fault"> & {
   reason?: Reason | undefined;
 
   /**
-   * Such as "entries[3].address.key".
+   * The path of the offending field, such as "entries[3].address.key".
    *
    * @generated from field: optional string field = 2;
    */
@@ -40,7 +40,7 @@ export declare type Fault = Message<"edgegateway.v1.Fault"> & {
   expected?: string | undefined;
 
   /**
-   * With REASON_COMPACTED: the oldest revision that is kept.
+   * With REASON_COMPACTED: the oldest revision that is retained.
    *
    * @generated from field: optional int64 oldest_revision = 5;
    */
@@ -54,7 +54,7 @@ export declare type Fault = Message<"edgegateway.v1.Fault"> & {
 export declare const FaultSchema: GenMessage<Fault>;
 
 /**
- * What the trailer grpc-status-details-bin holds: the same bytes as google.rpc.Status.
+ * The content of the trailer grpc-status-details-bin. Its encoding is the same as that of google.rpc.Status.
  *
  * @generated from message edgegateway.v1.ErrorStatus
  */
@@ -82,7 +82,7 @@ export declare type ErrorStatus = Message<"edgegateway.v1.ErrorStatus"> & {
 export declare const ErrorStatusSchema: GenMessage<ErrorStatus>;
 
 /**
- * Why a call failed, beyond its gRPC code.
+ * Why a call failed, in more detail than its gRPC code.
  *
  * @generated from enum edgegateway.v1.Reason
  */
@@ -93,7 +93,7 @@ export enum Reason {
   UNSPECIFIED = 0,
 
   /**
-   * A field has a value that cannot be: see Fault.
+   * A field has an invalid value: see Fault.
    *
    * @generated from enum value: REASON_INVALID = 1;
    */
@@ -105,42 +105,42 @@ export enum Reason {
   NOT_FOUND = 2,
 
   /**
-   * Somebody else changed the key since the revision that was named.
+   * Another client has changed the key since the given revision.
    *
    * @generated from enum value: REASON_CHANGED = 3;
    */
   CHANGED = 3,
 
   /**
-   * The application has no right to do this.
+   * The application is not permitted to do this.
    *
    * @generated from enum value: REASON_DENIED = 4;
    */
   DENIED = 4,
 
   /**
-   * A quota, a rate or the disk.
+   * A quota or rate limit was exceeded, or the disk is full.
    *
    * @generated from enum value: REASON_FULL = 5;
    */
   FULL = 5,
 
   /**
-   * Nothing happened. Another member may answer.
+   * The request had no effect. Another member may be able to handle it.
    *
    * @generated from enum value: REASON_UNAVAILABLE = 6;
    */
   UNAVAILABLE = 6,
 
   /**
-   * It may have happened. Repeat it with the same WriteIdentity.
+   * The request may have been applied. Retry it with the same WriteIdentity.
    *
    * @generated from enum value: REASON_UNKNOWN = 7;
    */
   UNKNOWN = 7,
 
   /**
-   * The revisions asked for are no longer kept: read anew, and watch from there.
+   * The requested revisions are no longer retained. Read the keys again and watch from the new revision.
    *
    * @generated from enum value: REASON_COMPACTED = 8;
    */

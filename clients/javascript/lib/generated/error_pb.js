@@ -32,7 +32,7 @@ export const ReasonSchema = /*@__PURE__*/
   enumDesc(file_edgegateway_v1_error, 0);
 
 /**
- * Why a call failed, beyond its gRPC code.
+ * Why a call failed, in more detail than its gRPC code.
  *
  * @generated from enum edgegateway.v1.Reason
  */

@@ -16,7 +16,7 @@ export declare const file_edgegateway_v1_gateway_service: GenFile;
  */
 export declare type TagDescription = Message<"edgegateway.v1.TagDescription"> & {
   /**
-   * DEVICE/TAG.
+   * The name, as DEVICE/TAG.
    *
    * @generated from field: optional string tag = 1;
    */
@@ -33,7 +33,7 @@ export declare type TagDescription = Message<"edgegateway.v1.TagDescription"> & 
   description?: string | undefined;
 
   /**
-   * As in the device map, such as float32.
+   * The data type from the device map, such as float32.
    *
    * @generated from field: optional string type = 4;
    */
@@ -56,7 +56,7 @@ export declare const TagDescriptionSchema: GenMessage<TagDescription>;
  */
 export declare type ListTagsRequest = Message<"edgegateway.v1.ListTagsRequest"> & {
   /**
-   * Such as "press/*"; `*` stands for anything. Unset: all that the application may see.
+   * Patterns such as "press/*", where `*` matches anything. Unset: all tags that the application may see.
    *
    * @generated from field: repeated string match = 1;
    */
@@ -170,21 +170,21 @@ export declare type TagReading = Message<"edgegateway.v1.TagReading"> & {
   tag?: string | undefined;
 
   /**
-   * Unset where there is none.
+   * Unset if there is no value.
    *
    * @generated from field: optional edgegateway.v1.ProcessValue value = 2;
    */
   value?: ProcessValue | undefined;
 
   /**
-   * As everywhere in the gateway: "good", "uncertain/stale", "bad/comm-lost" …
+   * The gateway's usual quality string: "good", "uncertain/stale", "bad/comm-lost" …
    *
    * @generated from field: optional string quality = 3;
    */
   quality?: string | undefined;
 
   /**
-   * Of the value: the device's own time where it has one.
+   * The timestamp of the value: the device's own, if it provides one.
    *
    * @generated from field: optional google.protobuf.Timestamp time = 4;
    */
@@ -259,7 +259,7 @@ export declare type SubscribeTagsResponse = Message<"edgegateway.v1.SubscribeTag
   readings: TagReading[];
 
   /**
-   * Whether the gateway's values arrive here. If not, none of those told before is live.
+   * Whether the gateway's values are arriving at this service. If not, none of the values sent earlier is live.
    *
    * @generated from field: optional bool is_live = 2;
    */
@@ -292,7 +292,7 @@ export declare type ReadHistoryRequest = Message<"edgegateway.v1.ReadHistoryRequ
   to?: Timestamp | undefined;
 
   /**
-   * A value for each such span instead of all of them.
+   * If set, one value is returned per interval of this length, instead of all values.
    *
    * @generated from field: optional google.protobuf.Duration every = 4;
    */
@@ -343,14 +343,14 @@ export declare type CommandRequest = Message<"edgegateway.v1.CommandRequest"> & 
   value?: ProcessValue | undefined;
 
   /**
-   * Not carried out later than this. Unset: 10 s.
+   * The command is not executed after this time has elapsed. Unset: 10 s.
    *
    * @generated from field: optional google.protobuf.Duration within = 3;
    */
   within?: Duration | undefined;
 
   /**
-   * Chosen by the client. A repeated one is not carried out again.
+   * Chosen by the client. A command that repeats an ID is not executed again.
    *
    * @generated from field: optional string id = 4;
    */
@@ -392,7 +392,7 @@ export declare type CommandResponse = Message<"edgegateway.v1.CommandResponse"> 
 export declare const CommandResponseSchema: GenMessage<CommandResponse>;
 
 /**
- * Tags of the gateway that is asked: values, history, commands.
+ * Access to the tags of the gateway that handles the request: values, history and commands.
  *
  * @generated from service edgegateway.v1.GatewayService
  */
@@ -414,7 +414,7 @@ export declare const GatewayService: GenService<{
     output: typeof ReadTagsResponseSchema;
   },
   /**
-   * All values first, then what changes, once a second at most.
+   * Sends all current values first, then the changes, at most once a second.
    *
    * @generated from rpc edgegateway.v1.GatewayService.SubscribeTags
    */
@@ -432,7 +432,7 @@ export declare const GatewayService: GenService<{
     output: typeof ReadHistoryResponseSchema;
   },
   /**
-   * Judged, carried out and written down like every command; ends with what became of it.
+   * Validates, executes and logs the command like any other, and returns its outcome.
    *
    * @generated from rpc edgegateway.v1.GatewayService.Command
    */

@@ -103,7 +103,7 @@ export const CommandResponseSchema = /*@__PURE__*/
   messageDesc(file_edgegateway_v1_gateway_service, 12);
 
 /**
- * Tags of the gateway that is asked: values, history, commands.
+ * Access to the tags of the gateway that handles the request: values, history and commands.
  *
  * @generated from service edgegateway.v1.GatewayService
  */

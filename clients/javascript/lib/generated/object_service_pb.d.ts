@@ -65,7 +65,7 @@ export declare type ChunkReceipt = Message<"edgegateway.v1.ChunkReceipt"> & {
   size?: number | undefined;
 
   /**
-   * Until then members keep the chunk for an object to come.
+   * Members keep the uncommitted chunk until this time.
    *
    * @generated from field: optional google.protobuf.Timestamp kept_until = 3;
    */
@@ -100,7 +100,7 @@ export declare type CommitRequest = Message<"edgegateway.v1.CommitRequest"> & {
   chunks: ChunkReceipt[];
 
   /**
-   * Of the whole content; checked by the server.
+   * SHA-256 of the entire content; the server verifies it.
    *
    * @generated from field: optional bytes sha256 = 3;
    */
@@ -117,21 +117,21 @@ export declare type CommitRequest = Message<"edgegateway.v1.CommitRequest"> & {
   labels: { [key: string]: LabelValue };
 
   /**
-   * Written only if the key has this revision; 0: only if it is not there.
+   * Write only if the key has this revision; 0: only if the key does not exist.
    *
    * @generated from field: optional int64 if_revision = 6;
    */
   ifRevision?: bigint | undefined;
 
   /**
-   * Deleted after this time.
+   * The object is deleted after this time.
    *
    * @generated from field: optional google.protobuf.Duration keep_for = 7;
    */
   keepFor?: Duration | undefined;
 
   /**
-   * Nobody can delete or replace it before.
+   * The object cannot be deleted or replaced for this long.
    *
    * @generated from field: optional google.protobuf.Duration lock_for = 8;
    */
@@ -170,7 +170,7 @@ export declare const CommitResponseSchema: GenMessage<CommitResponse>;
  */
 export declare type DownloadRequest = Message<"edgegateway.v1.DownloadRequest"> & {
   /**
-   * With a revision: this version.
+   * If it includes a revision, that version is downloaded.
    *
    * @generated from field: optional edgegateway.v1.StorageAddress address = 1;
    */
@@ -256,16 +256,16 @@ export declare type ListVersionsResponse = Message<"edgegateway.v1.ListVersionsR
 export declare const ListVersionsResponseSchema: GenMessage<ListVersionsResponse>;
 
 /**
- * Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+ * Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
  *
- * A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
- * member, it goes on with the receipts it has.
+ * A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+ * another member, it resumes with the receipts it already has.
  *
  * @generated from service edgegateway.v1.ObjectService
  */
 export declare const ObjectService: GenService<{
   /**
-   * One answer for each chunk, in order, once it is on the disks of as many members as the configuration says.
+   * Responds to each chunk, in order, once it is on disk on the configured number of members.
    *
    * @generated from rpc edgegateway.v1.ObjectService.PutChunks
    */
@@ -275,7 +275,7 @@ export declare const ObjectService: GenService<{
     output: typeof PutChunksResponseSchema;
   },
   /**
-   * The object is there as a whole once this returns.
+   * Creates the object from its chunks. The complete object is available once this returns.
    *
    * @generated from rpc edgegateway.v1.ObjectService.Commit
    */
@@ -285,7 +285,7 @@ export declare const ObjectService: GenService<{
     output: typeof CommitResponseSchema;
   },
   /**
-   * The entry first, then the content in order.
+   * Sends the entry first, then the content in order.
    *
    * @generated from rpc edgegateway.v1.ObjectService.Download
    */
@@ -295,7 +295,7 @@ export declare const ObjectService: GenService<{
     output: typeof DownloadResponseSchema;
   },
   /**
-   * Newest first.
+   * Returns the versions of an object, newest first.
    *
    * @generated from rpc edgegateway.v1.ObjectService.ListVersions
    */

@@ -76,10 +76,10 @@ export const ListVersionsResponseSchema = /*@__PURE__*/
   messageDesc(file_edgegateway_v1_object_service, 8);
 
 /**
- * Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+ * Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
  *
- * A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
- * member, it goes on with the receipts it has.
+ * A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+ * another member, it resumes with the receipts it already has.
  *
  * @generated from service edgegateway.v1.ObjectService
  */

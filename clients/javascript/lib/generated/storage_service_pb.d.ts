@@ -14,7 +14,7 @@ import type { Duration } from "@bufbuild/protobuf/wkt";
 export declare const file_edgegateway_v1_storage_service: GenFile;
 
 /**
- * Which keys: those that begin so, or from `first` up to and without `end`.
+ * A range of keys: those with a prefix, or those from `first` (inclusive) to `end` (exclusive).
  *
  * @generated from message edgegateway.v1.KeyRange
  */
@@ -97,7 +97,7 @@ export declare type ReadResponse = Message<"edgegateway.v1.ReadResponse"> & {
   entry?: Entry | undefined;
 
   /**
-   * Of the store, when this was true.
+   * The revision of the store at the time of the read.
    *
    * @generated from field: optional int64 revision = 2;
    */
@@ -136,7 +136,7 @@ export declare const ReadManyRequestSchema: GenMessage<ReadManyRequest>;
  */
 export declare type ReadManyResponse = Message<"edgegateway.v1.ReadManyResponse"> & {
   /**
-   * In the order of the keys. One that is not there has only its key.
+   * In the order of the keys. The entry for a missing key contains only the key.
    *
    * @generated from field: repeated edgegateway.v1.Entry entries = 1;
    */
@@ -179,7 +179,7 @@ export declare type Write = Message<"edgegateway.v1.Write"> & {
   labels: { [key: string]: LabelValue };
 
   /**
-   * Written only if the key has this revision; 0: only if it is not there.
+   * Write only if the key has this revision; 0: only if the key does not exist.
    *
    * @generated from field: optional int64 if_revision = 5;
    */
@@ -276,7 +276,7 @@ export declare const WriteManyResponseSchema: GenMessage<WriteManyResponse>;
  */
 export declare type WriteEachRequest = Message<"edgegateway.v1.WriteEachRequest"> & {
   /**
-   * Each needs its identity.
+   * Each write needs its own identity.
    *
    * @generated from field: repeated edgegateway.v1.WriteRequest writes = 1;
    */
@@ -345,7 +345,7 @@ export declare type DeleteRequest = Message<"edgegateway.v1.DeleteRequest"> & {
   key?: string | undefined;
 
   /**
-   * Deleted only if the key has this revision.
+   * Delete only if the key has this revision.
    *
    * @generated from field: optional int64 if_revision = 2;
    */
@@ -415,7 +415,7 @@ export declare type DeleteManyResponse = Message<"edgegateway.v1.DeleteManyRespo
   revision?: bigint | undefined;
 
   /**
-   * How many were there.
+   * The number of keys that existed.
    *
    * @generated from field: optional int64 count = 2;
    */
@@ -438,7 +438,7 @@ export declare type ListRequest = Message<"edgegateway.v1.ListRequest"> & {
   range?: KeyRange | undefined;
 
   /**
-   * At most so many; the server may give fewer. Unset: 100.
+   * The maximum number of entries; the server may return fewer. Unset: 100.
    *
    * @generated from field: optional int32 page_size = 2;
    */
@@ -611,14 +611,14 @@ export declare type QueryRequest = Message<"edgegateway.v1.QueryRequest"> & {
   range?: KeyRange | undefined;
 
   /**
-   * Unset: all.
+   * Unset: all entries match.
    *
    * @generated from field: optional edgegateway.v1.Filter filter = 2;
    */
   filter?: Filter | undefined;
 
   /**
-   * Unset: by key.
+   * Unset: sort by key.
    *
    * @generated from field: repeated edgegateway.v1.SortKey sort = 3;
    */
@@ -635,7 +635,7 @@ export declare type QueryRequest = Message<"edgegateway.v1.QueryRequest"> & {
   pageToken?: string | undefined;
 
   /**
-   * Answer only once the index has reached this revision, such as that of a write of one's own.
+   * Respond only once the index has reached this revision, such as that of the client's own write.
    *
    * @generated from field: optional int64 min_revision = 6;
    */
@@ -663,7 +663,7 @@ export declare type QueryResponse = Message<"edgegateway.v1.QueryResponse"> & {
   nextPageToken?: string | undefined;
 
   /**
-   * Up to which the index knows the store.
+   * The revision of the store that the index has reached.
    *
    * @generated from field: optional int64 revision = 3;
    */
@@ -686,7 +686,7 @@ export declare type WatchRequest = Message<"edgegateway.v1.WatchRequest"> & {
   ranges: KeyRange[];
 
   /**
-   * The first revision to tell. Unset: what changes from the call on.
+   * The first revision to report. Unset: changes from the time of the call.
    *
    * @generated from field: optional int64 from_revision = 2;
    */
@@ -709,7 +709,7 @@ export declare const WatchRequestSchema: GenMessage<WatchRequest>;
  */
 export declare type WatchResponse = Message<"edgegateway.v1.WatchResponse"> & {
   /**
-   * All changes up to here were told.
+   * All changes up to this revision have been sent.
    *
    * @generated from field: optional int64 revision = 1;
    */
@@ -721,7 +721,8 @@ export declare type WatchResponse = Message<"edgegateway.v1.WatchResponse"> & {
   changes: Change[];
 
   /**
-   * Some changes of one later revision, which has many: the others follow, and the last message has its number.
+   * This message holds part of the changes of one large, later revision. The rest follow, and the last message carries
+   * that revision's number.
    *
    * @generated from field: optional bool is_part = 3;
    */
@@ -739,7 +740,7 @@ export declare const WatchResponseSchema: GenMessage<WatchResponse>;
  */
 export declare type Change = Message<"edgegateway.v1.Change"> & {
   /**
-   * Its address alone where the key was deleted.
+   * Contains only the address if the key was deleted.
    *
    * @generated from field: optional edgegateway.v1.Entry entry = 1;
    */
@@ -771,7 +772,7 @@ export declare type Condition = Message<"edgegateway.v1.Condition"> & {
    */
   expected: {
     /**
-     * 0: the key is not there.
+     * 0: the key does not exist.
      *
      * @generated from field: int64 revision = 2;
      */
@@ -960,7 +961,7 @@ export declare const RenewLeasesRequestSchema: GenMessage<RenewLeasesRequest>;
  */
 export declare type RenewLeasesResponse = Message<"edgegateway.v1.RenewLeasesResponse"> & {
   /**
-   * Those that are gone.
+   * The leases that no longer exist.
    *
    * @generated from field: repeated int64 ended = 1;
    */
@@ -1006,7 +1007,7 @@ export declare type RevokeLeasesResponse = Message<"edgegateway.v1.RevokeLeasesR
 export declare const RevokeLeasesResponseSchema: GenMessage<RevokeLeasesResponse>;
 
 /**
- * How new an answer must be.
+ * How up to date a response must be.
  *
  * @generated from enum edgegateway.v1.Freshness
  */
@@ -1017,14 +1018,14 @@ export enum Freshness {
   UNSPECIFIED = 0,
 
   /**
-   * Everything that was confirmed before the call is in the answer. The default.
+   * The response includes every write that was acknowledged before the call. This is the default.
    *
    * @generated from enum value: FRESHNESS_NEWEST = 1;
    */
   NEWEST = 1,
 
   /**
-   * From the copy of the member that is asked: as a rule less than 2 s old, and there without a majority too.
+   * Read from the responding member's local copy, which is normally less than 2 s old. Also works without a majority.
    *
    * @generated from enum value: FRESHNESS_MAY_BE_OLD = 2;
    */
@@ -1071,14 +1072,14 @@ export enum Comparison {
   GREATER_OR_EQUAL = 5,
 
   /**
-   * Text that begins so.
+   * The label is a string that starts with the value.
    *
    * @generated from enum value: COMPARISON_PREFIX = 6;
    */
   PREFIX = 6,
 
   /**
-   * The label is there, whatever it says.
+   * The label is present, with any value.
    *
    * @generated from enum value: COMPARISON_EXISTS = 7;
    */
@@ -1091,7 +1092,8 @@ export enum Comparison {
 export declare const ComparisonSchema: GenEnum<Comparison>;
 
 /**
- * The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+ * A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+ * members.
  *
  * @generated from service edgegateway.v1.StorageService
  */
@@ -1121,7 +1123,7 @@ export declare const StorageService: GenService<{
     output: typeof WriteResponseSchema;
   },
   /**
-   * All or none, at one revision.
+   * Writes the keys atomically, at one revision.
    *
    * @generated from rpc edgegateway.v1.StorageService.WriteMany
    */
@@ -1131,7 +1133,7 @@ export declare const StorageService: GenService<{
     output: typeof WriteManyResponseSchema;
   },
   /**
-   * Up to 100 writes that have nothing to do with each other: each is done or refused as by a Write of its own.
+   * Executes up to 100 independent writes. Each succeeds or is rejected like a separate Write.
    *
    * @generated from rpc edgegateway.v1.StorageService.WriteEach
    */
@@ -1149,7 +1151,7 @@ export declare const StorageService: GenService<{
     output: typeof DeleteResponseSchema;
   },
   /**
-   * All or none, at one revision.
+   * Deletes the keys atomically, at one revision.
    *
    * @generated from rpc edgegateway.v1.StorageService.DeleteMany
    */
@@ -1159,7 +1161,7 @@ export declare const StorageService: GenService<{
     output: typeof DeleteManyResponseSchema;
   },
   /**
-   * Keys in order, in pages.
+   * Lists keys in order, in pages.
    *
    * @generated from rpc edgegateway.v1.StorageService.List
    */
@@ -1169,7 +1171,7 @@ export declare const StorageService: GenService<{
     output: typeof ListResponseSchema;
   },
   /**
-   * Entries by their labels, in pages.
+   * Finds entries by their labels, in pages.
    *
    * @generated from rpc edgegateway.v1.StorageService.Query
    */
@@ -1179,7 +1181,7 @@ export declare const StorageService: GenService<{
     output: typeof QueryResponseSchema;
   },
   /**
-   * What changes, in order, each revision once and whole. Something arrives every 2 s.
+   * Streams changes in order, each revision complete and exactly once. Sends a message at least every 2 s.
    *
    * @generated from rpc edgegateway.v1.StorageService.Watch
    */
@@ -1189,7 +1191,7 @@ export declare const StorageService: GenService<{
     output: typeof WatchResponseSchema;
   },
   /**
-   * Conditions, and what is done if all of them hold, or else.
+   * Executes `then` if all conditions hold, or else `otherwise`.
    *
    * @generated from rpc edgegateway.v1.StorageService.Transact
    */
@@ -1223,7 +1225,7 @@ export declare const StorageService: GenService<{
     output: typeof RenewLeasesResponseSchema;
   },
   /**
-   * Deletes their keys too.
+   * Revokes leases and deletes their keys.
    *
    * @generated from rpc edgegateway.v1.StorageService.RevokeLeases
    */

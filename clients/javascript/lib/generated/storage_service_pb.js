@@ -307,7 +307,7 @@ export const FreshnessSchema = /*@__PURE__*/
   enumDesc(file_edgegateway_v1_storage_service, 0);
 
 /**
- * How new an answer must be.
+ * How up to date a response must be.
  *
  * @generated from enum edgegateway.v1.Freshness
  */
@@ -327,7 +327,8 @@ export const Comparison = /*@__PURE__*/
   tsEnum(ComparisonSchema);
 
 /**
- * The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+ * A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+ * members.
  *
  * @generated from service edgegateway.v1.StorageService
  */

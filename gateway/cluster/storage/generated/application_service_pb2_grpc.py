@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ApplicationServiceStub:
-    """How an application gets in. The only service that answers without a token.
+    """Authenticates applications. This is the only service that does not require a token.
     """
 
     def __init__(self, channel):
@@ -48,7 +48,7 @@ class ApplicationServiceStub:
 
 
 class ApplicationServiceServicer:
-    """How an application gets in. The only service that answers without a token.
+    """Authenticates applications. This is the only service that does not require a token.
     """
 
     def GetToken(self, request, context):
@@ -85,7 +85,7 @@ def add_ApplicationServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ApplicationService:
-    """How an application gets in. The only service that answers without a token.
+    """Authenticates applications. This is the only service that does not require a token.
     """
 
     @staticmethod

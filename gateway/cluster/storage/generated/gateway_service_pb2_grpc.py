@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class GatewayServiceStub:
-    """Tags of the gateway that is asked: values, history, commands.
+    """Access to the tags of the gateway that handles the request: values, history and commands.
     """
 
     def __init__(self, channel):
@@ -63,7 +63,7 @@ class GatewayServiceStub:
 
 
 class GatewayServiceServicer:
-    """Tags of the gateway that is asked: values, history, commands.
+    """Access to the tags of the gateway that handles the request: values, history and commands.
     """
 
     def ListTags(self, request, context):
@@ -79,7 +79,7 @@ class GatewayServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SubscribeTags(self, request, context):
-        """All values first, then what changes, once a second at most.
+        """Sends all current values first, then the changes, at most once a second.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -92,7 +92,7 @@ class GatewayServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Command(self, request, context):
-        """Judged, carried out and written down like every command; ends with what became of it.
+        """Validates, executes and logs the command like any other, and returns its outcome.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -135,7 +135,7 @@ def add_GatewayServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class GatewayService:
-    """Tags of the gateway that is asked: values, history, commands.
+    """Access to the tags of the gateway that handles the request: values, history and commands.
     """
 
     @staticmethod

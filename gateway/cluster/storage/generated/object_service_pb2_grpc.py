@@ -26,10 +26,10 @@ if _version_not_supported:
 
 
 class ObjectServiceStub:
-    """Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+    """Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
 
-    A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
-    member, it goes on with the receipts it has.
+    A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+    another member, it resumes with the receipts it already has.
     """
 
     def __init__(self, channel):
@@ -61,35 +61,35 @@ class ObjectServiceStub:
 
 
 class ObjectServiceServicer:
-    """Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+    """Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
 
-    A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
-    member, it goes on with the receipts it has.
+    A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+    another member, it resumes with the receipts it already has.
     """
 
     def PutChunks(self, request_iterator, context):
-        """One answer for each chunk, in order, once it is on the disks of as many members as the configuration says.
+        """Responds to each chunk, in order, once it is on disk on the configured number of members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Commit(self, request, context):
-        """The object is there as a whole once this returns.
+        """Creates the object from its chunks. The complete object is available once this returns.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Download(self, request, context):
-        """The entry first, then the content in order.
+        """Sends the entry first, then the content in order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListVersions(self, request, context):
-        """Newest first.
+        """Returns the versions of an object, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -127,10 +127,10 @@ def add_ObjectServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ObjectService:
-    """Objects of any size up to 16 GiB, under the keys of StorageService, which lists, queries, watches and deletes them.
+    """Stores objects of up to 16 GiB under the keys of StorageService, which lists, queries, watches and deletes them.
 
-    A client sends chunks and gets a receipt for each, then commits them as one object. After a cut, or with another
-    member, it goes on with the receipts it has.
+    A client sends chunks and gets a receipt for each, then commits them as one object. After a disconnect, or on
+    another member, it resumes with the receipts it already has.
     """
 
     @staticmethod

@@ -26,7 +26,8 @@ if _version_not_supported:
 
 
 class StorageServiceStub:
-    """The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+    """A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+    members.
     """
 
     def __init__(self, channel):
@@ -113,7 +114,8 @@ class StorageServiceStub:
 
 
 class StorageServiceServicer:
-    """The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+    """A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+    members.
     """
 
     def Read(self, request, context):
@@ -135,14 +137,14 @@ class StorageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def WriteMany(self, request, context):
-        """All or none, at one revision.
+        """Writes the keys atomically, at one revision.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def WriteEach(self, request, context):
-        """Up to 100 writes that have nothing to do with each other: each is done or refused as by a Write of its own.
+        """Executes up to 100 independent writes. Each succeeds or is rejected like a separate Write.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -155,35 +157,35 @@ class StorageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteMany(self, request, context):
-        """All or none, at one revision.
+        """Deletes the keys atomically, at one revision.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def List(self, request, context):
-        """Keys in order, in pages.
+        """Lists keys in order, in pages.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Query(self, request, context):
-        """Entries by their labels, in pages.
+        """Finds entries by their labels, in pages.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Watch(self, request, context):
-        """What changes, in order, each revision once and whole. Something arrives every 2 s.
+        """Streams changes in order, each revision complete and exactly once. Sends a message at least every 2 s.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Transact(self, request, context):
-        """Conditions, and what is done if all of them hold, or else.
+        """Executes `then` if all conditions hold, or else `otherwise`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -208,7 +210,7 @@ class StorageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RevokeLeases(self, request, context):
-        """Deletes their keys too.
+        """Revokes leases and deletes their keys.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -301,7 +303,8 @@ def add_StorageServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class StorageService:
-    """The store of a site: keys with values of up to 256 KiB, on the disks of a majority before a write is confirmed.
+    """A site's store: keys with values of up to 256 KiB. A write is acknowledged once it is on disk on a majority of
+    members.
     """
 
     @staticmethod
